@@ -1,4 +1,4 @@
-"""A worker's verification unit between a real broker and a real database, and a shop with its keys."""
+"""Fixtures: a worker's signature verification on a real broker and database, and a shop with keys."""
 
 from collections.abc import Callable, Iterator
 from uuid import UUID, uuid4

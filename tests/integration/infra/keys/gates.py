@@ -27,7 +27,7 @@ HOUR = 3_600
 
 @dataclass
 class Gate:
-    """A worker's verification unit, whose kept keys never grow too old by themselves."""
+    """A worker's signature verification, with a key cache that does not expire during a test."""
 
     ingress: Ingress
     engine: Engine
@@ -101,7 +101,7 @@ def order_from(
 
 @pytest.fixture
 def ingress(engine):
-    """It only authenticates, so it needs no publisher."""
+    """An `Ingress` that only authenticates, and so needs no publisher."""
     return Ingress(
         KeyStore(engine, VAULT, cache_seconds=0),
         None,

@@ -17,7 +17,7 @@ def revoke(connection: Connection, kind: senders.SenderKind, sender_id: str, key
 
 
 class SteppedClock:
-    """The worker's monotonic clock, moved by the test: the cache is tried without waiting."""
+    """The worker's monotonic clock, which a test advances so that the cache expires without waiting."""
 
     def __init__(self) -> None:
         self.seconds = 1_000.0

@@ -63,7 +63,7 @@ def test_a_revoked_key_verifies_nothing(engine, ingress, shop, signed_hours_ago)
     assert ingress.authenticate(signed_hours_ago(3)) == []
 
 
-def test_a_retried_message_keeps_its_arrival_and_lends_it_to_no_other(engine, ingress, signed_hours_ago):
+def test_retried_message_keeps_its_arrival_time_and_others_cannot_use_it(engine, ingress, signed_hours_ago):
     processed_until(engine, 3)
     failed = signed_hours_ago(3)
     other = signed_hours_ago(3)
@@ -74,7 +74,7 @@ def test_a_retried_message_keeps_its_arrival_and_lends_it_to_no_other(engine, in
     assert ingress.authenticate(replace(other, headers={**other.headers, "webhook-signature": b"\0"})) == []
 
 
-def test_the_relay_is_asked_to_pass_an_expiry_once(engine, signed_hours_ago):
+def test_queue_is_probed_only_until_its_watermark_passes_the_key_expiry(engine, signed_hours_ago):
     assert signed_hours_ago
     for hours_ago, is_awaited in ((3, True), (1, False)):
         processed_until(engine, hours_ago)
@@ -82,7 +82,7 @@ def test_the_relay_is_asked_to_pass_an_expiry_once(engine, signed_hours_ago):
             assert ("payment.intake" in find_awaited_queues(connection)) is is_awaited
 
 
-def test_the_audit_accepts_such_a_message_unless_it_was_signed_too_late(engine, ingress, signed_hours_ago):
+def test_audit_accepts_an_expired_keys_message_unless_signed_after_expiry(engine, ingress, signed_hours_ago):
     processed_until(engine, 3)
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
     receive_orders(transactions, ingress.authenticate(signed_hours_ago(3)))

@@ -31,7 +31,7 @@ def queries(engine: Engine) -> Iterator[Queries]:
     event.remove(engine, "before_cursor_execute", count)
 
 
-def test_a_revocation_takes_effect_when_the_kept_answer_is_a_second_old(
+def test_revocation_takes_effect_when_the_cache_entry_is_a_second_old(
     engine: Engine, keys: KeyStore, clock: SteppedClock, shop: str, add: Callable[..., UUID]
 ) -> None:
     key_id = add()
@@ -46,10 +46,10 @@ def test_a_revocation_takes_effect_when_the_kept_answer_is_a_second_old(
     assert after.keys == ()
 
 
-def test_an_answer_that_took_long_is_not_kept_longer_for_it(
+def test_cache_lifetime_counts_from_the_start_of_a_slow_query(
     engine: Engine, clock: SteppedClock, monkeypatch: pytest.MonkeyPatch, shop: str, add: Callable[..., UUID]
 ) -> None:
-    """The second counts from the question: a revocation may have come right after it."""
+    """A key may have been revoked right after the query began."""
     add()
     real = senders.find_senders
 
@@ -65,7 +65,7 @@ def test_an_answer_that_took_long_is_not_kept_longer_for_it(
     assert keys.sender("shop", shop) is not keys.sender("shop", shop)
 
 
-def test_a_known_sender_is_asked_for_once_a_second(
+def test_known_sender_is_queried_once_a_second(
     keys: KeyStore, clock: SteppedClock, queries: Queries, shop: str
 ) -> None:
     keys.sender("shop", shop)
@@ -79,10 +79,10 @@ def test_a_known_sender_is_asked_for_once_a_second(
 
 
 @pytest.mark.parametrize("asked_before", ["the same name", "another name", "a registered one"])
-def test_a_sender_is_known_from_the_moment_that_it_is_registered(
+def test_newly_registered_sender_is_found_immediately(
     engine: Engine, keys: KeyStore, shop: str, asked_before: str
 ) -> None:
-    """Its first message may follow at once; an answer from before must not send that into quarantine."""
+    """Its first message may follow at once, and a cached miss must not send that to quarantine."""
     bank_id = f"bank-{uuid4().hex}"
     names = {"the same name": bank_id, "another name": "nobody", "a registered one": bank_id}
     assert keys.sender("bank", names[asked_before]) is None
@@ -93,7 +93,7 @@ def test_a_sender_is_known_from_the_moment_that_it_is_registered(
     assert keys.sender("bank", bank_id) is not None
 
 
-def test_final_check_sees_a_key_added_a_moment_before(
+def test_fresh_lookup_finds_a_key_that_the_cache_lacks(
     keys: KeyStore, clock: SteppedClock, shop: str, add: Callable[..., UUID]
 ) -> None:
     keys.sender("shop", shop)
@@ -118,7 +118,7 @@ def test_keys_fetched_after_a_message_arrived_are_not_fetched_again(
     assert queries.count == asked
 
 
-def test_a_flood_of_bad_signatures_asks_at_most_fifty_times_a_second(
+def test_flood_of_bad_signatures_causes_at_most_fifty_queries_a_second(
     keys: KeyStore, clock: SteppedClock, queries: Queries, shop: str
 ) -> None:
     asked = queries.count
@@ -133,7 +133,7 @@ def test_a_flood_of_bad_signatures_asks_at_most_fifty_times_a_second(
         assert clock.seconds == came
 
 
-def test_inventing_names_pushes_no_registered_sender_out_of_the_cache(
+def test_unknown_sender_names_do_not_evict_a_registered_sender(
     keys: KeyStore, queries: Queries, monkeypatch: pytest.MonkeyPatch, shop: str
 ) -> None:
     monkeypatch.setattr(senders, "_MAX_CACHED_SENDERS", 5)
@@ -145,7 +145,7 @@ def test_inventing_names_pushes_no_registered_sender_out_of_the_cache(
     assert queries.count == asked
 
 
-def test_inventing_names_costs_a_query_a_batch_and_no_memory(
+def test_unknown_sender_names_cost_one_query_per_batch_and_are_not_cached(
     keys: KeyStore, queries: Queries, shop: str
 ) -> None:
     keys.sender("shop", shop)

@@ -29,9 +29,7 @@ def set_times(engine: Engine, key_id: UUID, **intervals: str) -> None:
             )
 
 
-def test_a_registered_shop_is_known_with_its_keys(
-    keys: KeyStore, shop: str, add: Callable[..., UUID]
-) -> None:
+def test_registered_shop_is_loaded_with_its_keys(keys: KeyStore, shop: str, add: Callable[..., UUID]) -> None:
     ed25519 = add(scopes=("sellers", "orders"))
     hmac = add(Scheme.HMAC_SHA256, SECRET)
     record = keys.sender("shop", shop)
@@ -45,13 +43,13 @@ def test_a_registered_shop_is_known_with_its_keys(
     assert found[str(hmac)].scheme is Scheme.HMAC_SHA256
 
 
-def test_a_shop_without_keys_is_known_and_can_sign_nothing(keys: KeyStore, shop: str) -> None:
+def test_shop_without_keys_is_loaded_with_no_keys(keys: KeyStore, shop: str) -> None:
     record = keys.sender("shop", shop)
     assert record is not None
     assert record.keys == ()
 
 
-def test_a_suspended_shop_is_known_as_suspended(engine: Engine, keys: KeyStore, shop: str) -> None:
+def test_suspended_shop_is_loaded_as_inactive(engine: Engine, keys: KeyStore, shop: str) -> None:
     with engine.begin() as connection:
         connection.execute(text("UPDATE shops SET state = 'suspended' WHERE shop_id = :id"), {"id": shop})
     record = keys.sender("shop", shop)
@@ -59,8 +57,9 @@ def test_a_suspended_shop_is_known_as_suspended(engine: Engine, keys: KeyStore, 
     assert not record.active
 
 
-def test_a_banks_key_is_the_banks_alone(engine: Engine, keys: KeyStore, shop: str) -> None:
-    """A shop and a bank of one name are two senders."""
+def test_bank_key_does_not_belong_to_a_shop_with_the_same_id(
+    engine: Engine, keys: KeyStore, shop: str
+) -> None:
     with engine.begin() as connection:
         connection.execute(text("INSERT INTO banks (bank_id) VALUES (:id)"), {"id": shop})
         key_id = add_sender_key(
@@ -81,7 +80,7 @@ def test_a_banks_key_is_the_banks_alone(engine: Engine, keys: KeyStore, shop: st
 
 
 @pytest.mark.parametrize("kind", ["shop", "bank"])
-def test_an_unknown_sender_is_unknown(keys: KeyStore, kind: str) -> None:
+def test_unregistered_sender_is_not_found(keys: KeyStore, kind: str) -> None:
     assert keys.sender(kind, "nobody") is None
 
 
@@ -96,7 +95,7 @@ def test_an_unknown_sender_is_unknown(keys: KeyStore, kind: str) -> None:
     ],
     ids=str,
 )
-def test_a_key_outside_its_time_is_not_active(
+def test_revoked_expired_or_future_key_is_not_active(
     engine: Engine, keys: KeyStore, shop: str, add: Callable[..., UUID], times: dict[str, str]
 ) -> None:
     set_times(engine, add(), **times)
@@ -105,7 +104,7 @@ def test_a_key_outside_its_time_is_not_active(
     assert record.keys == ()
 
 
-def test_a_key_inside_its_time_is_active(
+def test_key_within_its_validity_period_is_active(
     engine: Engine, keys: KeyStore, shop: str, add: Callable[..., UUID]
 ) -> None:
     set_times(engine, add(), not_before="-1 hour", not_after="1 hour")
@@ -114,7 +113,7 @@ def test_a_key_inside_its_time_is_active(
     assert len(record.keys) == 1
 
 
-def test_only_its_own_sender_can_have_a_key_revoked_and_only_once(
+def test_key_is_revoked_only_for_its_own_sender_and_only_once(
     engine: Engine, shop: str, add: Callable[..., UUID]
 ) -> None:
     key_id = add()
@@ -166,10 +165,10 @@ def test_key_list_contains_no_secret(engine: Engine, shop: str, add: Callable[..
 
 
 @pytest.mark.parametrize("key", [(Scheme.ED25519, PUBLIC), (Scheme.HMAC_SHA256, SECRET)], ids=["v1a", "v1"])
-def test_the_same_key_again_is_the_same_key(
+def test_adding_the_same_key_twice_stores_it_once(
     engine: Engine, keys: KeyStore, shop: str, add: Callable[..., UUID], key: tuple[Scheme, bytes]
 ) -> None:
-    """Otherwise revoking a leaked key that was added twice would leave it good."""
+    """Otherwise a leaked key that was added twice would stay valid after one revocation."""
     with ThreadPoolExecutor(4) as pool:
         ids = set(pool.map(lambda _: add(*key), range(8)))
     assert len(ids) == 1

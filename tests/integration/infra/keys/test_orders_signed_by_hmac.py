@@ -30,7 +30,7 @@ def with_header(order: Delivery, name: str, value: object) -> Delivery:
     return replace(order, headers={**order.headers, name: value})
 
 
-def signed_anew(order: Delivery, *, webhook_id: str = "", timestamp: object = None) -> Delivery:
+def resigned(order: Delivery, *, webhook_id: str = "", timestamp: object = None) -> Delivery:
     webhook_id = webhook_id or str(order.headers[ID_HEADER])
     signed_at = timestamp or int(time.time())
     return replace(order, headers=sign_v1(SECRET, webhook_id, signed_at, order.body))  # type: ignore[arg-type]
@@ -50,16 +50,16 @@ def test_events_keep_their_order_whichever_scheme_signed_them(gate: Gate, shop: 
     assert [event.envelope.id for event in events] == [order.headers[ID_HEADER] for order in honest]
 
 
-_SPOILED: dict[str, Callable[[Delivery], Delivery]] = {
+_FAULTS: dict[str, Callable[[Delivery], Delivery]] = {
     "another body": lambda order: replace(order, body=order.body.replace(b"b-1", b"b-2")),
     "another id in the header": lambda order: with_header(order, ID_HEADER, "other"),
-    "signed under another id": lambda order: signed_anew(order, webhook_id="other"),
+    "signed under another id": lambda order: resigned(order, webhook_id="other"),
     "another timestamp": lambda order: with_header(order, TIMESTAMP_HEADER, str(int(time.time()) - 99)),
-    "stale": lambda order: signed_anew(order, timestamp=int(time.time()) - 3_700),
-    "ahead": lambda order: signed_anew(order, timestamp=int(time.time()) + 400),
-    "a timestamp with a sign": lambda order: signed_anew(order, timestamp=f"+{int(time.time())}"),
-    "a timestamp that is too long": lambda order: signed_anew(order, timestamp=f"000{int(time.time())}"),
-    "a timestamp in other digits": lambda order: signed_anew(order, timestamp=f"\u0660{int(time.time())}"),
+    "stale": lambda order: resigned(order, timestamp=int(time.time()) - 3_700),
+    "ahead": lambda order: resigned(order, timestamp=int(time.time()) + 400),
+    "a timestamp with a sign": lambda order: resigned(order, timestamp=f"+{int(time.time())}"),
+    "a timestamp that is too long": lambda order: resigned(order, timestamp=f"000{int(time.time())}"),
+    "a timestamp in other digits": lambda order: resigned(order, timestamp=f"\u0660{int(time.time())}"),
     "a signature that is not ASCII": lambda order: with_header(order, SIGNATURE_HEADER, "v1,\u00e4"),
     "an empty signature": lambda order: with_header(order, SIGNATURE_HEADER, "v1,"),
     "another routing key": lambda order: replace(order, routing_key="dispute.opened"),
@@ -69,14 +69,14 @@ _SPOILED: dict[str, Callable[[Delivery], Delivery]] = {
 
 
 @pytest.mark.matrix(keep=2)
-@pytest.mark.parametrize("fault", _SPOILED)
-def test_a_spoiled_order_is_refused_and_its_neighbours_are_not(gate: Gate, shop: str, fault: str) -> None:
-    first, spoiled, last = (order_from(shop, SECRET) for _ in range(3))
-    events = gate.ingress.admit([first, _SPOILED[fault](spoiled), last])
+@pytest.mark.parametrize("fault", _FAULTS)
+def test_invalid_order_is_refused_without_affecting_its_batch(gate: Gate, shop: str, fault: str) -> None:
+    first, invalid, last = (order_from(shop, SECRET) for _ in range(3))
+    events = gate.ingress.admit([first, _FAULTS[fault](invalid), last])
     assert [event.envelope.id for event in events] == [first.headers[ID_HEADER], last.headers[ID_HEADER]]
 
 
-def test_a_secret_counts_for_its_own_shop_and_scope_alone(gate: Gate, shop: str) -> None:
+def test_secret_is_valid_only_for_its_own_shop_and_scope(gate: Gate, shop: str) -> None:
     other = gate.a_shop()
     of_sellers = secrets.token_bytes(32)
     gate.add_key(other, of_sellers, "sellers")
@@ -84,14 +84,14 @@ def test_a_secret_counts_for_its_own_shop_and_scope_alone(gate: Gate, shop: str)
     assert [event.sender_id for event in gate.ingress.admit([*forged, order_from(shop, SECRET)])] == [shop]
 
 
-def test_invented_senders_cost_one_query_a_batch(gate: Gate, shop: str) -> None:
+def test_unknown_senders_cost_one_query_per_batch(gate: Gate, shop: str) -> None:
     assert gate.admits(order_from(shop, SECRET)) == 1
     before = gate.queries
     assert gate.admits(*(order_from(f"nobody-{number}", SECRET) for number in range(MANY))) == 0
     assert gate.queries - before == 1
 
 
-def test_a_public_key_is_no_secret(gate: Gate) -> None:
+def test_order_signed_with_a_public_key_as_hmac_secret_is_refused(gate: Gate) -> None:
     shop = gate.a_shop()
     key = Ed25519PrivateKey.generate()
     gate.add_key(shop, key)
@@ -105,7 +105,7 @@ def test_either_of_two_secrets_is_enough(gate: Gate, shop: str) -> None:
         assert gate.admits(order_from(shop, SECRET), order_from(shop, newer)) == 2
 
 
-def test_an_order_of_a_suspended_shop_says_so(gate: Gate, shop: str) -> None:
+def test_order_of_a_suspended_shop_is_flagged_as_from_an_inactive_sender(gate: Gate, shop: str) -> None:
     with gate.engine.begin() as connection:
         connection.execute(text("UPDATE shops SET state = 'suspended' WHERE shop_id = :id"), {"id": shop})
     assert [event.sender_active for event in gate.ingress.admit([order_from(shop, SECRET)])] == [False]

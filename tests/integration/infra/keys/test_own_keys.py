@@ -20,7 +20,7 @@ from tests.integration.infra.keys.registered_keys import SteppedClock
 
 
 def signs_first_with(keys: KeyStore, public_jwk: Mapping[str, str]) -> bool:
-    """Whether the first signature of what is signed now is this key's."""
+    """Return whether a message signed now has this key's signature first."""
     now = datetime.now(UTC)
     headers = keys.signer().headers("m", b"body", now)
     encoded = headers["webhook-signature"].split()[0].removeprefix("v1a,")
@@ -32,7 +32,7 @@ def signs_first_with(keys: KeyStore, public_jwk: Mapping[str, str]) -> bool:
     return True
 
 
-def test_without_own_keys_the_error_says_what_to_do(engine: Engine, keys: KeyStore) -> None:
+def test_missing_own_keys_raise_an_error_that_suggests_migrate(engine: Engine, keys: KeyStore) -> None:
     with engine.connect() as connection, connection.begin() as transaction:
         connection.execute(text("DELETE FROM holdfast_keys"))
         transaction.commit()
@@ -41,7 +41,7 @@ def test_without_own_keys_the_error_says_what_to_do(engine: Engine, keys: KeySto
             ask()
 
 
-def test_own_keys_are_made_once_however_many_ask(engine: Engine) -> None:
+def test_concurrent_callers_create_own_keys_only_once(engine: Engine) -> None:
     def ensure(_: int) -> None:
         with engine.begin() as connection:
             ensure_own_keys(connection, VAULT)
@@ -69,7 +69,7 @@ def test_published_keys_match_the_active_ones_and_have_no_private_part(
     assert not any(d.encode() in bytes(envelope) for d in private for envelope in stored)
 
 
-def test_a_rotated_key_signs_from_now_on_and_the_old_one_opens_until_it_expires(
+def test_after_rotation_new_key_signs_and_old_key_still_decrypts(
     engine: Engine, keys: KeyStore, clock: SteppedClock
 ) -> None:
     with engine.begin() as connection:
@@ -87,7 +87,7 @@ def test_a_rotated_key_signs_from_now_on_and_the_old_one_opens_until_it_expires(
     assert keys.opener().open(seal({"b": 2}, new[KeyUse.SEAL].public_jwk)) == b'{"b": 2}'
 
 
-def test_with_another_encryption_key_nothing_is_read(engine: Engine) -> None:
+def test_own_keys_cannot_be_read_with_another_encryption_key(engine: Engine) -> None:
     with engine.begin() as connection:
         ensure_own_keys(connection, VAULT)
     stranger = Vault(base64.b64encode(bytes(32)).decode())

@@ -18,16 +18,16 @@ def _waits() -> tuple[float, float]:
     return count, total
 
 
-def test_a_message_is_measured_when_it_is_first_taken_and_authentic(gate: Gate) -> None:
+def test_queue_wait_is_measured_only_for_authentic_first_deliveries(gate: Gate) -> None:
     shop = gate.a_shop()
     key = Ed25519PrivateKey.generate()
     gate.add_key(shop, key)
     count, total = _waits()
     admitted = gate.admits(
         order_from(shop, key, signed_seconds_ago=100),
-        # A clock that is ahead has not waited for less than nothing.
+        # A timestamp in the future counts as no wait.
         order_from(shop, key, signed_seconds_ago=-50),
-        # Neither a retry nor whoever signs what he likes.
+        # Retries and forged messages are not measured.
         order_from(shop, key, signed_seconds_ago=1_000, attempt=1),
         order_from(shop, Ed25519PrivateKey.generate(), signed_seconds_ago=1_000),
     )

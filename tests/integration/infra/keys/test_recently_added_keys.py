@@ -8,7 +8,7 @@ from tests.integration.infra.keys.gates import Gate, order_from
 
 
 @pytest.mark.parametrize("known_before", ["no key", "another key", "the key without the scope"])
-def test_a_key_is_good_from_the_moment_that_it_is_added(gate: Gate, known_before: str) -> None:
+def test_new_key_is_accepted_immediately_despite_the_cache(gate: Gate, known_before: str) -> None:
     shop = gate.a_shop()
     key = Ed25519PrivateKey.generate()
     if known_before == "another key":

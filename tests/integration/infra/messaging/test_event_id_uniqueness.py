@@ -23,7 +23,7 @@ def published() -> list[StoredEvent]:
 def transactions(harness: Harness, published: list[StoredEvent]) -> Transactions:
     def collect(rows: Sequence[OutboxRow]) -> None:
         published.extend(
-            # How the JSON text is spaced says nothing.
+            # Ignore the spacing of the JSON text.
             replace(event, data=json.dumps(json.loads(event.data), sort_keys=True))
             for row in rows
             if isinstance(row, EventsRow)
@@ -36,7 +36,7 @@ def transactions(harness: Harness, published: list[StoredEvent]) -> Transactions
 def test_re_emitted_event_is_published_unchanged(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
-    """Its time is part of it, and a later step's clock is another."""
+    """This includes its time, although the second transaction runs later."""
     shop = harness.a_shop()
     event_id = new_id()
     transactions.run("tell", lambda work: work.emit_text(event_id, shop, "order.held", '{"n": 1}'))
@@ -51,18 +51,18 @@ def test_event_emitted_twice_in_one_transaction_is_published_once(
     shop = harness.a_shop()
     event_id = new_id()
 
-    def tell_twice(work: UnitOfWork) -> None:
+    def emit_twice(work: UnitOfWork) -> None:
         work.emit_text(event_id, shop, "order.held", "{}")
         work.emit_text(event_id, shop, "order.held", "{}")
 
-    transactions.run("tell", tell_twice)
+    transactions.run("tell", emit_twice)
     assert [event.event_id for event in published] == [event_id]
 
 
-def test_a_conflict_that_comes_twice_is_refused_with_the_same_event(
+def test_repeated_conflicting_duplicate_gets_the_same_rejection_event(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
-    """The contract: the first answer is published again under its first id, so that a shop may compare."""
+    """The contract promises the first answer again under its first id, so that a shop can compare them."""
     shop = harness.a_shop()
     order = order_data()
     event = order_paid(shop, order)

@@ -44,7 +44,7 @@ def _faults(connection: Connection) -> str:
     return " | ".join(prove_inbox(connection, newest=None).broken)
 
 
-def test_a_repeat_keeps_nothing_and_what_was_not_read_is_counted(engine: Engine, shop: str) -> None:
+def test_duplicate_stores_no_second_message_and_all_inbox_rows_verify(engine: Engine, shop: str) -> None:
     with engine.connect() as connection:
         proof = prove_inbox(connection, newest=None)
         assert (proof.messages, proof.by_secret, proof.unread_rows, proof.broken) == (4, 0, 0, ())
@@ -83,8 +83,10 @@ def test_a_repeat_keeps_nothing_and_what_was_not_read_is_counted(engine: Engine,
         ("DELETE FROM inbox WHERE type = 'bank.credited'", "differs from its signed message"),
     ],
 )
-def test_a_forgery_is_found(engine: Engine, shop: str, forgery: str, fault: str) -> None:
-    """Also by a proof that goes on from one that had proven everything before it broke off."""
+def test_audit_detects_tampering_with_messages_inbox_or_keys(
+    engine: Engine, shop: str, forgery: str, fault: str
+) -> None:
+    """So does a resumed audit, whose earlier run had verified everything before the tampering."""
     with engine.connect() as connection:
         proven: dict[str, tuple[int, int]] = {}
         prove_inbox_in_portions(connection, {}, proven.update, events=1)
@@ -95,7 +97,7 @@ def test_a_forgery_is_found(engine: Engine, shop: str, forgery: str, fault: str)
         connection.rollback()
 
 
-def test_a_proof_that_broke_off_goes_on_where_it_was(engine: Engine, shop: str) -> None:
+def test_interrupted_audit_resumes_where_it_stopped(engine: Engine, shop: str) -> None:
     proven: dict[str, tuple[int, int]] = {}
 
     def keep(so_far: Proven) -> None:
@@ -136,8 +138,8 @@ def test_sealed_data_is_dropped_once_verified(
         assert prove_inbox(connection, newest=None).broken == ()
 
 
-def test_duplicate_id_in_a_message_is_no_forgery(engine: Engine, shop: str) -> None:
-    """Else one batch of a shop makes each audit cry, and what is sealed in it stays for ever."""
+def test_duplicate_event_id_in_one_message_passes_the_audit(engine: Engine, shop: str) -> None:
+    """Otherwise one such batch would fail every audit, and its sealed data would never be dropped."""
     harness = Harness(engine)
     events = [order_paid(shop, order_data(order_id=id_), event_id="twice") for id_ in ("o-7", "o-8")]
     harness.send_orders(*in_one_message(*events))
@@ -146,8 +148,8 @@ def test_duplicate_id_in_a_message_is_no_forgery(engine: Engine, shop: str) -> N
     harness.close()
 
 
-def test_an_ended_sealing_key_is_destroyed_when_nothing_waits_for_it(engine: Engine, shop: str) -> None:
-    """A backup of tomorrow must not open what was sealed yesterday."""
+def test_expired_sealing_key_is_destroyed_once_no_request_needs_it(engine: Engine, shop: str) -> None:
+    """A later backup must not be able to decrypt earlier sealed requests."""
     harness = Harness(engine)
     platform = harness.platform(shop)
     harness.book_seller_requests(platform.enrols("waits"))
@@ -162,7 +164,7 @@ def test_an_ended_sealing_key_is_destroyed_when_nothing_waits_for_it(engine: Eng
     harness.close()
 
 
-def test_a_batch_of_refunds_may_be_partly_booked_but_lose_no_booked_event(engine):
+def test_audit_accepts_a_partly_booked_batch_but_detects_a_deleted_event(engine):
     harness = Harness(engine)
     shop = harness.a_shop()
     order = order_data()

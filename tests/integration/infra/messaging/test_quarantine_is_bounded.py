@@ -24,7 +24,7 @@ BOUNDS = Quotas(records=5, bytes=100_000, records_per_sender=3, bytes_per_sender
 
 
 @pytest.fixture
-def books(database_url: str) -> Iterator[Engine]:
+def quarantine_engine(database_url: str) -> Iterator[Engine]:
     with database_engine(database_url) as engine:
         with engine.begin() as connection:
             connection.execute(text("DELETE FROM recorded_messages"))
@@ -43,7 +43,7 @@ def books(database_url: str) -> Iterator[Engine]:
 def a_delivery(
     claims: str, *, signed_by: str = "", user_id: str | None = None, padding: int = 0, retried: bool = False
 ) -> Delivery:
-    """Return what the recorder gets of a message that claims to be a sender's, by the way that it takes."""
+    """Return a message that claims to be a sender's, as the recorder reads it from quarantine."""
     body = json.dumps({"source": f"/{claims}", "id": fresh("e"), "padding": "x" * padding}).encode()
     came = delivery_from_wire(
         "payment.intake",
@@ -52,7 +52,7 @@ def a_delivery(
         body,
         content_type="application/json",
         type_=None,
-        # Whatever a stranger writes into headers of ours is left out.
+        # Internal headers that an external sender sets are dropped.
         headers={"holdfast-signed-by": claims, "holdfast-user": "shop.acme"},
         message_id=None,
         redelivered=False,
@@ -89,14 +89,14 @@ def signed(shop: str, *, padding: int = 0) -> Delivery:
     return a_delivery(shop, signed_by=shop, padding=padding)
 
 
-def recorded(engine: Engine, *deliveries: Delivery) -> list[Any]:
+def record_deliveries(engine: Engine, *deliveries: Delivery) -> list[Any]:
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1.0)
     with capture_logs() as logged:
         record(transactions, deliveries, BOUNDS)
     return [line for line in logged if line["event"] == "quarantine_full"]
 
 
-def kept(engine: Engine) -> dict[str, int]:
+def stored_by_sender(engine: Engine) -> dict[str, int]:
     with engine.connect() as connection:
         return {
             row.sender: row.records
@@ -106,7 +106,7 @@ def kept(engine: Engine) -> dict[str, int]:
         }
 
 
-def counted(engine: Engine) -> dict[str, int]:
+def overflow_by_sender(engine: Engine) -> dict[str, int]:
     with engine.connect() as connection:
         return {
             row.sender: row.messages
@@ -114,32 +114,39 @@ def counted(engine: Engine) -> dict[str, int]:
         }
 
 
-def test_unauthenticated_flood_leaves_quota_for_shops(books: Engine) -> None:
-    alarms = recorded(books, *[a_delivery(f"shops/made-up-{number}") for number in range(50)])
-    assert recorded(books, signed("shops/acme"), signed("shops/other")) == []
-    assert kept(books) == {"": 3, "shops/acme": 1, "shops/other": 1}
-    assert counted(books) == {"": 47}
+def test_unauthenticated_flood_leaves_quota_for_shops(quarantine_engine: Engine) -> None:
+    alarms = record_deliveries(
+        quarantine_engine, *[a_delivery(f"shops/made-up-{number}") for number in range(50)]
+    )
+    assert record_deliveries(quarantine_engine, signed("shops/acme"), signed("shops/other")) == []
+    assert stored_by_sender(quarantine_engine) == {"": 3, "shops/acme": 1, "shops/other": 1}
+    assert overflow_by_sender(quarantine_engine) == {"": 47}
     assert [(line["log_level"], line["bound"], line["counted"]) for line in alarms] == [
         ("error", "sender", 47)
     ]
 
 
-def test_message_impersonating_a_shop_does_not_use_its_quota(books: Engine) -> None:
-    """A shop's own message keeps its body, whoever wrote the shop's name on how many others."""
-    recorded(books, *[a_delivery("shops/acme") for _ in range(5)])
-    assert recorded(books, signed("shops/acme")) == []
-    assert kept(books) == {"": 3, "shops/acme": 1}
-    assert counted(books) == {"": 2}
+def test_message_impersonating_a_shop_does_not_use_its_quota(quarantine_engine: Engine) -> None:
+    """A shop's signed message is stored, however many forged ones carry its name."""
+    record_deliveries(quarantine_engine, *[a_delivery("shops/acme") for _ in range(5)])
+    assert record_deliveries(quarantine_engine, signed("shops/acme")) == []
+    assert stored_by_sender(quarantine_engine) == {"": 3, "shops/acme": 1}
+    assert overflow_by_sender(quarantine_engine) == {"": 2}
 
 
 @pytest.mark.parametrize("retried", [False, True], ids=["at once", "after a retry"])
-def test_unsigned_messages_use_the_quota_of_their_broker_user(books: Engine, *, retried: bool) -> None:
-    recorded(books, *[a_delivery("shops/acme") for _ in range(5)])
-    assert recorded(books, a_delivery("shops/acme", user_id="shop.acme", retried=retried)) == []
-    assert kept(books) == {"": 3, "users/shop.acme": 1}
+def test_unsigned_messages_use_the_quota_of_their_broker_user(
+    quarantine_engine: Engine, *, retried: bool
+) -> None:
+    record_deliveries(quarantine_engine, *[a_delivery("shops/acme") for _ in range(5)])
+    assert (
+        record_deliveries(quarantine_engine, a_delivery("shops/acme", user_id="shop.acme", retried=retried))
+        == []
+    )
+    assert stored_by_sender(quarantine_engine) == {"": 3, "users/shop.acme": 1}
 
 
-def test_unvalidated_messages_are_also_counted_by_broker_user(books: Engine) -> None:
+def test_unvalidated_messages_are_also_counted_by_broker_user(quarantine_engine: Engine) -> None:
     unrouted = delivery_from_wire(
         QUARANTINE_QUEUE,
         "holdfast.inbound",
@@ -152,63 +159,68 @@ def test_unvalidated_messages_are_also_counted_by_broker_user(books: Engine) -> 
         redelivered=False,
         user_id="shop.other",
     )
-    recorded(books, unrouted)
-    assert kept(books) == {"users/shop.other": 1}
+    record_deliveries(quarantine_engine, unrouted)
+    assert stored_by_sender(quarantine_engine) == {"users/shop.other": 1}
 
 
-def test_an_authentic_event_whose_queue_was_missing_is_stored_beyond_the_quotas(books: Engine) -> None:
+def test_authentic_unrouted_event_is_stored_beyond_the_quotas(quarantine_engine: Engine) -> None:
     labels = {"holdfast-queue": "escrow.dispute", "holdfast-signed-by": "shops/acme"}
     unrouted = [
         Delivery(QUARANTINE_QUEUE, "holdfast.inbound", "dispute.opened", fresh("d").encode(), headers=headers)
         for headers in (labels, {})
         for _ in range(BOUNDS.records + 1)
     ]
-    recorded(books, *unrouted)
-    assert kept(books) == {"shops/acme": BOUNDS.records + 1, "": BOUNDS.records_per_sender}
+    record_deliveries(quarantine_engine, *unrouted)
+    assert stored_by_sender(quarantine_engine) == {
+        "shops/acme": BOUNDS.records + 1,
+        "": BOUNDS.records_per_sender,
+    }
 
 
-def test_bank_signed_messages_do_not_use_the_unauthenticated_quota(books: Engine) -> None:
+def test_bank_signed_messages_do_not_use_the_unauthenticated_quota(quarantine_engine: Engine) -> None:
     envelope = Envelope(fresh("e"), "/banks/sim", "bank.credited", {})
-    with books.begin() as connection:
+    with quarantine_engine.begin() as connection:
         record_refused_event(
             connection, envelope, reason="conflicting_duplicate", detail="", now=datetime.now(UTC)
         )
-    assert kept(books) == {"banks/sim": 1}
+    assert stored_by_sender(quarantine_engine) == {"banks/sim": 1}
 
 
-def test_overflow_of_a_full_quarantine_is_counted_by_sender_and_reason(books: Engine) -> None:
+def test_overflow_of_a_full_quarantine_is_counted_by_sender(quarantine_engine: Engine) -> None:
     for shop in ("shops/acme", "shops/other"):
-        recorded(books, *[signed(shop) for _ in range(3)])
-    assert sum(kept(books).values()) == 5
-    [alarm] = recorded(books, a_delivery("banks/none"))
+        record_deliveries(quarantine_engine, *[signed(shop) for _ in range(3)])
+    assert sum(stored_by_sender(quarantine_engine).values()) == 5
+    [alarm] = record_deliveries(quarantine_engine, a_delivery("banks/none"))
     assert (alarm["bound"], alarm["sender"]) == ("all", "")
-    assert counted(books) == {"shops/other": 1, "": 1}
+    assert overflow_by_sender(quarantine_engine) == {"shops/other": 1, "": 1}
 
 
-def test_bytes_are_bounded_as_well_as_numbers(books: Engine) -> None:
-    recorded(books, signed("shops/acme", padding=40_000), signed("shops/acme", padding=40_000))
-    assert kept(books) == {"shops/acme": 1}
-    assert counted(books) == {"shops/acme": 1}
+def test_quota_limits_bytes_as_well_as_records(quarantine_engine: Engine) -> None:
+    record_deliveries(
+        quarantine_engine, signed("shops/acme", padding=40_000), signed("shops/acme", padding=40_000)
+    )
+    assert stored_by_sender(quarantine_engine) == {"shops/acme": 1}
+    assert overflow_by_sender(quarantine_engine) == {"shops/acme": 1}
 
 
-def test_duplicate_uses_no_quota_and_discarding_frees_quota(books: Engine) -> None:
+def test_duplicate_uses_no_quota_and_discarding_frees_quota(quarantine_engine: Engine) -> None:
     same = signed("shops/acme")
     for _ in range(5):
-        assert recorded(books, same) == []
-    recorded(books, *[signed("shops/acme") for _ in range(2)])
-    assert recorded(books, signed("shops/acme"))
-    with books.begin() as connection:
+        assert record_deliveries(quarantine_engine, same) == []
+    record_deliveries(quarantine_engine, *[signed("shops/acme") for _ in range(2)])
+    assert record_deliveries(quarantine_engine, signed("shops/acme"))
+    with quarantine_engine.begin() as connection:
         connection.execute(
             text("UPDATE recorded_messages SET state = 'discarded', closed_at = clock_timestamp()")
         )
-    assert recorded(books, signed("shops/acme")) == []
+    assert record_deliveries(quarantine_engine, signed("shops/acme")) == []
 
 
-def test_dead_letters_are_never_let_go(books: Engine) -> None:
-    """They were authentic, or are our own commands: money may hang on them."""
+def test_dead_letters_are_stored_regardless_of_quotas(quarantine_engine: Engine) -> None:
+    """They are authenticated events or our own commands, and money may depend on them."""
     letters = [
         Delivery("payment.intake.XQ", "holdfast.inbound", "order.paid", f"{number}".encode())
         for number in range(20)
     ]
-    assert recorded(books, *letters) == []
-    assert kept(books) == {"": 20}
+    assert record_deliveries(quarantine_engine, *letters) == []
+    assert stored_by_sender(quarantine_engine) == {"": 20}

@@ -1,4 +1,4 @@
-"""A queue's watermark moves only when every consumer that an observation counted has reported."""
+"""A queue's watermark advances only when every consumer that a probe counted has reported."""
 
 import time
 from datetime import timedelta
@@ -40,7 +40,7 @@ def report(connection, probe, *, subscribed_seconds_ago=1000, consumer=None):
     return find_processed_until(connection, ["q"])
 
 
-def test_every_counted_consumer_must_report(connection):
+def test_watermark_waits_for_every_counted_consumer(connection):
     probe = observed(connection, 100, consumers=2)
     consumer = uuid4()
     assert report(connection, probe, consumer=consumer) == NEVER
@@ -48,20 +48,20 @@ def test_every_counted_consumer_must_report(connection):
     assert report(connection, probe) == probe.observed_from
 
 
-def test_a_consumer_that_subscribed_later_does_not_stand_in(connection):
+def test_report_of_a_later_subscriber_does_not_advance_the_watermark(connection):
     probe = observed(connection, 100, consumers=2)
     report(connection, probe)
     assert report(connection, probe, subscribed_seconds_ago=50) == NEVER
 
 
-def test_the_slowest_consumer_decides(connection):
+def test_watermark_follows_the_slowest_consumer(connection):
     earlier = observed(connection, 200, consumers=2)
     later = observed(connection, 100, consumers=2)
     assert report(connection, later) == NEVER
     assert report(connection, earlier) == earlier.observed_from
 
 
-def test_a_watermark_of_a_clock_that_was_set_back_is_ignored_and_replaced(connection):
+def test_watermark_in_the_future_is_ignored_and_replaced(connection):
     connection.execute(text("INSERT INTO queue_progress VALUES ('q', now() + interval '1 day')"))
     assert find_processed_until(connection, ["q"]) == NEVER
     probe = observed(connection, 100, consumers=1)
@@ -84,7 +84,7 @@ def lease(connection, *, acquired_seconds_ago=1000, expired_seconds_ago=-100):
     return consumer
 
 
-def test_a_crashed_nodes_consumer_is_awaited_only_until_its_lease_expires(connection):
+def test_crashed_consumer_is_awaited_only_until_its_lease_expires(connection):
     alive = lease(connection)
     _crashed = lease(connection, expired_seconds_ago=50)
     before = observed(connection, 60, consumers=2)
@@ -101,14 +101,14 @@ def test_a_hung_consumer_that_renews_its_lease_is_awaited(connection):
     assert report(connection, probe, consumer=hung) == probe.observed_from
 
 
-def test_leases_do_not_count_until_every_consumer_has_had_time_to_renew(connection):
+def test_leases_are_ignored_until_every_consumer_had_time_to_renew(connection):
     first = lease(connection, expired_seconds_ago=50)
     store_lease(connection, "q", first)
     assert report(connection, observed(connection, 1, consumers=2), consumer=first) == NEVER
 
 
 @pytest.mark.parametrize(("old_one", "holders"), [("overlaps", {"q": 1}), ("expired", {}), ("lost", {})])
-def test_leases_keep_counting_after_a_replacement_but_not_after_a_gap(connection, old_one, holders):
+def test_leases_stay_usable_after_a_consumer_replacement_but_not_a_gap(connection, old_one, holders):
     old = lease(connection, expired_seconds_ago=1 if old_one == "expired" else -100)
     if old_one == "lost":
         connection.execute(text("DELETE FROM consumer_leases"))
@@ -117,7 +117,7 @@ def test_leases_keep_counting_after_a_replacement_but_not_after_a_gap(connection
     assert count_lease_holders(connection, 140) == holders
 
 
-def test_leases_do_not_count_while_an_earlier_release_may_consume(connection):
+def test_leases_are_ignored_while_an_earlier_release_may_consume(connection):
     alive = lease(connection)
     connection.execute(text("UPDATE deployment SET oldest_code = '0058'"))
     assert report(connection, observed(connection, 10, consumers=2), consumer=alive) == NEVER
@@ -135,12 +135,12 @@ def test_deleting_an_expired_lease_does_not_complete_an_earlier_observation(conn
     ]
 
 
-def test_no_standby_gets_some_of_the_leases(connection):
+def test_lease_table_is_unlogged_so_standbys_never_see_part_of_it(connection):
     query = "SELECT relpersistence FROM pg_class WHERE oid = 'consumer_leases'::regclass"
     assert connection.scalar(text(query)) == "u"
 
 
-def test_behind_a_backlog_every_holder_of_a_lease_must_report_even_one_that_came_later(connection):
+def test_backlog_probe_waits_for_every_lease_holder_including_later_ones(connection):
     first = lease(connection)
     probe = observed(connection, 10, consumers=UNCOUNTED)
     later = lease(connection, acquired_seconds_ago=5)
@@ -148,7 +148,7 @@ def test_behind_a_backlog_every_holder_of_a_lease_must_report_even_one_that_came
     assert report(connection, probe, consumer=later, subscribed_seconds_ago=5) == probe.observed_from
 
 
-def test_a_shorter_requeue_time_shortens_the_lease_and_the_wait_until_leases_count(connection):
+def test_shorter_requeue_time_shortens_the_lease_and_its_warm_up(connection):
     consumer = lease(connection, acquired_seconds_ago=50)
     assert count_lease_holders(connection, 140) == {}
     assert count_lease_holders(connection, 25) == {"q": 1}

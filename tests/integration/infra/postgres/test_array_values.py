@@ -1,4 +1,4 @@
-"""Whatever a column holds comes back from PostgreSQL as it went in."""
+"""Values that are encoded as PostgreSQL arrays round-trip unchanged."""
 
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta, timezone
@@ -22,7 +22,7 @@ def connection(engine: Engine) -> Iterator[Connection]:
         yield connection
 
 
-def back(connection: Connection, type_: str, given: object) -> list[object]:
+def round_trip(connection: Connection, type_: str, given: object) -> list[object]:
     return list(connection.execute(text(f"SELECT CAST(:given AS {type_}[])"), {"given": given}).scalar_one())
 
 
@@ -33,17 +33,17 @@ _SETTINGS = settings(
 
 @_SETTINGS
 @given(values=st.lists(st.one_of(_TEXT, _TRICKY, st.none())))
-def test_text_comes_back(connection: Connection, values: Sequence[str | None]) -> None:
-    assert back(connection, "text", text_array(values)) == values
-    assert back(connection, "text", array_of(values)) == values
+def test_text_arrays_round_trip(connection: Connection, values: Sequence[str | None]) -> None:
+    assert round_trip(connection, "text", text_array(values)) == values
+    assert round_trip(connection, "text", array_of(values)) == values
 
 
 @_SETTINGS
 @given(values=st.lists(st.one_of(st.uuids(), st.none())))
-def test_ids_come_back(connection: Connection, values: Sequence[UUID | None]) -> None:
-    assert back(connection, "uuid", uuid_array(values)) == values
-    assert back(connection, "uuid", array_of(values)) == values
-    assert back(connection, "uuid", uuid_array(value for value in values)) == values
+def test_uuid_arrays_round_trip(connection: Connection, values: Sequence[UUID | None]) -> None:
+    assert round_trip(connection, "uuid", uuid_array(values)) == values
+    assert round_trip(connection, "uuid", array_of(values)) == values
+    assert round_trip(connection, "uuid", uuid_array(value for value in values)) == values
 
 
 @pytest.mark.parametrize(
@@ -61,8 +61,10 @@ def test_ids_come_back(connection: Connection, values: Sequence[UUID | None]) ->
         ("text", []),
     ],
 )
-def test_every_kind_comes_back(connection: Connection, type_: str, values: list[object]) -> None:
-    assert back(connection, type_, array_of(values)) == values
+def test_arrays_of_every_supported_type_round_trip(
+    connection: Connection, type_: str, values: list[object]
+) -> None:
+    assert round_trip(connection, type_, array_of(values)) == values
 
 
 _OFFSETS = st.timedeltas(min_value=timedelta(hours=-15), max_value=timedelta(hours=15)).map(
@@ -78,13 +80,15 @@ _ZONES = st.one_of(st.sampled_from([UTC, ZoneInfo("UTC")]), _OFFSETS)
         for zones in (st.just(UTC), _ZONES)
     )
 )
-def test_times_keep_their_instant(connection: Connection, times: list[datetime]) -> None:
-    """Also in a zone that is not whole minutes from UTC, as all were once."""
-    assert back(connection, "timestamptz", array_of(times)) == times
+def test_timestamps_keep_their_instant_in_any_time_zone(
+    connection: Connection, times: list[datetime]
+) -> None:
+    """Includes UTC offsets that are not whole minutes, as in historical zones."""
+    assert round_trip(connection, "timestamptz", array_of(times)) == times
 
 
 @pytest.mark.parametrize("values", [[1, True], [1, "1"], [object()], [1.5, 1]])
-def test_mixed_or_unknown_kinds_are_refused(values: list[object]) -> None:
+def test_mixed_or_unsupported_element_types_are_refused(values: list[object]) -> None:
     """`True` is an `int`; a flag must never become an amount."""
     with pytest.raises(TypeError):
         array_of(values)

@@ -41,7 +41,7 @@ def test_plain_tables_beside_distributed_ones_are_accepted(connection):
         ("ALTER TABLE deployment RENAME TO not_migrated", "would distribute a new schema"),
     ],
 )
-def test_distribution_is_named(connection, statement, expected):
+def test_distributed_table_or_schema_is_reported(connection, statement, expected):
     connection.execute(text(statement))
     assert expected in citus_problem(connection)
 
@@ -58,7 +58,7 @@ def distributed(engine):
 
 
 @pytest.mark.usefixtures("distributed")
-def test_workers_and_migrate_refuse_it(engine, database_url):
+def test_workers_and_migrate_refuse_a_distributed_schema(engine, database_url):
     settings = load_settings(
         broker_url="amqp://nobody@127.0.0.1:9/", database_url=database_url, encryption_key=ENCRYPTION_KEY
     )

@@ -32,7 +32,7 @@ _A_POSTING = """
 _LETTER = {"SELECT": "r", "INSERT": "i", "UPDATE": "u", "DELETE": "d"}
 
 
-def _own(documented_role: str) -> str:
+def _installed_role(documented_role: str) -> str:
     return role_name(documented_role.removeprefix("holdfast_"))
 
 
@@ -76,8 +76,8 @@ def as_role(granted_url: str) -> Iterator[Callable[[str, str], None]]:
         yield run
 
 
-def test_every_table_has_a_line_and_every_line_a_table() -> None:
-    """Whoever adds a table says who may use it."""
+def test_grants_list_exactly_the_existing_tables_and_views() -> None:
+    """A new table must declare which roles may use it."""
     listed = {table for tables in GRANTS.values() for table in tables}
     used = {
         table
@@ -118,14 +118,14 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
     assert {*metadata.tables} - used <= only_operators, "a table that no worker may use: name it here"
 
 
-def test_the_database_grants_what_the_committed_table_shows(granted_url: str) -> None:
+def test_table_grants_match_the_documentation(granted_url: str) -> None:
     header, _, *rows = re.findall(r"^\|(.+)\|$", PAGE.read_text(encoding="utf-8"), flags=re.MULTILINE)
     roles = [cell.strip().strip("`") for cell in header.split("|")][1:]
     shown = set()
     for row in rows:
         table, *cells = [cell.strip().strip("`") for cell in row.split("|")]
         for role, letters in zip(roles, cells, strict=True):
-            shown |= {(_own(role), table, letter) for letter in letters if letter != "-"}
+            shown |= {(_installed_role(role), table, letter) for letter in letters if letter != "-"}
     with psycopg.connect(granted_url) as connection:
         found = connection.execute(
             "SELECT grantee, table_name, privilege_type FROM information_schema.role_table_grants"
@@ -134,7 +134,7 @@ def test_the_database_grants_what_the_committed_table_shows(granted_url: str) ->
     assert {(role, table, _LETTER.get(right, right)) for role, table, right in found} == shown
 
 
-def test_columns_alone_are_granted_as_the_page_says(granted_url: str) -> None:
+def test_column_grants_match_the_documentation(granted_url: str) -> None:
     with psycopg.connect(granted_url) as connection:
         found = connection.execute(
             "SELECT grantee::regrole::text, attrelid::regclass::text, privilege_type, attname"
@@ -144,7 +144,7 @@ def test_columns_alone_are_granted_as_the_page_says(granted_url: str) -> None:
         ).fetchall()
     shown = re.findall(r"^- `(\w+)`: `(\w+)` (\w) \((.+)\)$", PAGE.read_text("utf-8"), flags=re.MULTILINE)
     assert {(role, table, _LETTER[right], column) for role, table, right, column in found} == {
-        (_own(role), table, letter, column.strip("`"))
+        (_installed_role(role), table, letter, column.strip("`"))
         for role, table, letter, columns in shown
         for column in columns.split(", ")
     }
@@ -171,7 +171,7 @@ _READERS_OF_SECRETS = {
 }
 
 
-def test_each_secret_column_is_readable_by_exactly_these_roles(granted_url):
+def test_secret_columns_are_readable_only_by_the_listed_roles(granted_url):
     with psycopg.connect(granted_url) as connection:
         secret_columns = connection.execute("""
             SELECT table_name, column_name FROM information_schema.columns
@@ -192,12 +192,12 @@ def test_each_secret_column_is_readable_by_exactly_these_roles(granted_url):
 
 
 @pytest.mark.parametrize("gauge", GAUGES, ids=lambda gauge: gauge.name)
-def test_the_exporter_may_read_all_that_it_shows(as_role: Callable[[str, str], None], gauge: Gauge) -> None:
+def test_viewer_role_can_run_every_gauge_query(as_role: Callable[[str, str], None], gauge: Gauge) -> None:
     as_role("viewer", gauge.query.replace(":most", "1"))
 
 
 @pytest.mark.parametrize("table", ["postings", "chain_links", "chain_heads"])
-def test_nobody_may_change_or_delete_what_was_posted(granted_url: str, table: str) -> None:
+def test_no_role_may_change_or_delete_postings_or_the_hash_chain(granted_url: str, table: str) -> None:
     with psycopg.connect(granted_url) as connection:
         [acl] = (
             connection.execute(
@@ -312,7 +312,7 @@ def test_nobody_may_change_or_delete_what_was_posted(granted_url: str, table: st
         ("viewer", "UPDATE shops SET fee_bps = 0"),
     ],
 )
-def test_a_role_is_refused_what_is_not_its_own(
+def test_role_is_refused_statements_outside_its_duties(
     as_role: Callable[[str, str], None], process: str, statement: str
 ) -> None:
     with pytest.raises(errors.InsufficientPrivilege):
@@ -332,7 +332,7 @@ def test_a_role_is_refused_what_is_not_its_own(
         ("approvals", _A_POSTING.format("payout_cancelled", "in_payout", "available", "s")),
     ],
 )
-def test_a_role_may_do_what_its_process_does(
+def test_role_may_run_the_statements_that_its_process_needs(
     as_role: Callable[[str, str], None], process: str, statement: str
 ) -> None:
     as_role(process, statement)
@@ -351,7 +351,7 @@ def test_the_web_servers_can_write_nothing(granted_url, process):
         assert connection.execute(writable, {"role": role_name("query")}).fetchall() != []
 
 
-def test_nobody_changes_the_terms_of_a_hold_not_even_a_superuser(granted_url: str) -> None:
+def test_hold_terms_are_immutable_even_for_a_superuser(granted_url: str) -> None:
     for term in ("held_at", "release_at", "seller_id", "amount_minor", "fee_bps"):
         with (
             psycopg.connect(granted_url) as connection,
@@ -360,7 +360,9 @@ def test_nobody_changes_the_terms_of_a_hold_not_even_a_superuser(granted_url: st
             connection.execute(f"UPDATE holds SET {term} = {term}".encode())
 
 
-def test_until_the_switch_the_release_before_keeps_its_rights(databases: Any, migrated_template: str) -> None:
+def test_previous_release_keeps_its_rights_until_the_upgrade_is_finalized(
+    databases: Any, migrated_template: str
+) -> None:
     name = databases.create(template=migrated_template)
     url = databases.url(name)
     with psycopg.connect(url, autocommit=True) as connection:
@@ -378,7 +380,7 @@ def test_until_the_switch_the_release_before_keeps_its_rights(databases: Any, mi
     databases.drop(name)
 
 
-def test_staff_cannot_read_password_requests_before_their_logins_are_enforced(databases, migrated_template):
+def test_staff_cannot_read_password_requests_even_before_logins_are_enforced(databases, migrated_template):
     name = databases.create(template=migrated_template)
     with psycopg.connect(databases.url(name), autocommit=True) as connection:
         connection.execute(
@@ -396,10 +398,10 @@ def test_staff_cannot_read_password_requests_before_their_logins_are_enforced(da
     databases.drop(name)
 
 
-def test_new_write_rights_are_granted_by_column_while_the_previous_release_may_restart(
+def test_new_write_rights_are_granted_by_column_until_finalization(
     databases: Any, migrated_template: str
 ) -> None:
-    """In production its workers refuse a right on a whole table that their own list lacks."""
+    """In production, the previous release's workers refuse to start with an unknown whole-table right."""
     name = databases.create(template=migrated_template)
     url = databases.url(name)
     role = role_name("payout")
@@ -424,7 +426,7 @@ def test_new_write_rights_are_granted_by_column_while_the_previous_release_may_r
     databases.drop(name)
 
 
-def test_production_refuses_a_login_that_may_do_more(granted_url: str) -> None:
+def test_production_refuses_a_login_with_excess_privileges(granted_url: str) -> None:
     roles = {"payment": ("payment",), "both": ("payment", "escrow"), "bank-events": ("bank_events",)}
     logins = {name: f"hf_test_{secrets.token_hex(4)}" for name in roles}
     engine = create_engine("postgresql+psycopg://" + granted_url.split("://", 1)[1])

@@ -23,9 +23,7 @@ def pairs(draw: st.DrawFn) -> tuple[str, str]:
 @settings(max_examples=100, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(drawn=st.lists(pairs(), min_size=1, max_size=20))
 @example(drawn=[("anna", " ANNA "), ("anna", "ben"), ("Zoë", "zoë")])
-def test_whom_the_database_calls_one_person_the_rule_does_too(
-    engine: Engine, drawn: list[tuple[str, str]]
-) -> None:
+def test_names_equal_in_sql_are_also_equal_in_python(engine: Engine, drawn: list[tuple[str, str]]) -> None:
     with engine.connect() as connection:
         judged = connection.execute(
             text(f"""
@@ -40,7 +38,7 @@ def test_whom_the_database_calls_one_person_the_rule_does_too(
         assert not row.same or names.is_same_person(first, other), (first, other)
 
 
-def test_the_database_knows_case_and_space_apart(engine: Engine) -> None:
+def test_sql_name_comparison_ignores_case_and_surrounding_spaces(engine: Engine) -> None:
     with engine.connect() as connection:
         found = connection.execute(
             text(f"SELECT {is_same_person(':one', ':other')}"), {"one": "Ada", "other": " aDA "}

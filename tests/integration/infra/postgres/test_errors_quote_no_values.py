@@ -11,7 +11,7 @@ VALUE = "the-account-of-a-seller"
 
 
 @pytest.mark.parametrize(
-    ("statement", "still_said"),
+    ("statement", "expected"),
     [
         ("INSERT INTO kept (short) VALUES (:value)", "kept_short_check"),
         ("INSERT INTO kept (once, needed) VALUES (:value, NULL)", 'column "needed"'),
@@ -22,7 +22,7 @@ VALUE = "the-account-of-a-seller"
     ],
 )
 def test_a_traceback_names_the_failure_without_the_value(
-    engine: Engine, statement: str, still_said: str
+    engine: Engine, statement: str, expected: str
 ) -> None:
     def fail() -> None:
         with engine.begin() as connection:
@@ -38,6 +38,6 @@ def test_a_traceback_names_the_failure_without_the_value(
     with pytest.raises(DBAPIError) as raised:
         fail()
     error = raised.value
-    for said in ("".join(traceback.format_exception(error)), repr(error), repr(error.orig)):
-        assert VALUE not in said
-        assert still_said in said
+    for shown in ("".join(traceback.format_exception(error)), repr(error), repr(error.orig)):
+        assert VALUE not in shown
+        assert expected in shown

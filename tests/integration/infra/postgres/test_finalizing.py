@@ -25,7 +25,7 @@ BEFORE = "0125"
 
 @pytest.fixture
 def upgrading(set_up, engine, monkeypatch):
-    """The command on a database that is migrated but not finalized; nothing waits for a process to stop."""
+    """The CLI on a database that is migrated but not finalized, with no wait for processes to stop."""
     monkeypatch.setattr(schema, "_STOPPING_SECONDS", 0)
     with unfinalized(engine, BEFORE):
         yield set_up
@@ -71,7 +71,7 @@ def versions():
     return found
 
 
-def test_each_older_process_is_named_and_nothing_is_finalized(upgrading, database_url, engine):
+def test_finalize_is_refused_and_lists_each_older_connected_process(upgrading, database_url, engine):
     with (
         before_0_8(database_url, "escrow") as escrow,
         with_revision(database_url, "bank-events", BEFORE),
@@ -89,7 +89,7 @@ def test_each_older_process_is_named_and_nothing_is_finalized(upgrading, databas
     assert all(part in mixed.detail for part in ("escrow (before", "bank-events (revision", "): payout"))
 
 
-def test_this_release_commands_and_other_databases_are_no_obstacle(upgrading, database_url, engine):
+def test_finalize_ignores_current_processes_cli_sessions_and_other_databases(upgrading, database_url, engine):
     with ExitStack() as running:
         for process in PROCESSES:
             running.enter_context(with_revision(database_url, process, head_revision()))
@@ -103,7 +103,7 @@ def test_this_release_commands_and_other_databases_are_no_obstacle(upgrading, da
         assert versions().level is Level.OK
 
 
-def test_a_process_that_is_stopping_is_waited_for(upgrading, database_url, engine, monkeypatch):
+def test_finalize_waits_for_a_stopping_process(upgrading, database_url, engine, monkeypatch):
     monkeypatch.setattr(schema, "_STOPPING_SECONDS", 60)
     warnings = []
     with before_0_8(database_url, "escrow") as escrow:
@@ -119,7 +119,9 @@ def test_a_process_that_is_stopping_is_waited_for(upgrading, database_url, engin
     assert oldest_code(engine) == head_revision()
 
 
-def test_a_process_that_starts_during_the_migrations_is_seen(upgrading, database_url, engine, monkeypatch):
+def test_finalize_detects_a_process_that_starts_during_the_migrations(
+    upgrading, database_url, engine, monkeypatch
+):
     with ExitStack() as running:
         monkeypatch.setattr(
             schema, "migrate", lambda *_, **__: running.enter_context(before_0_8(database_url, "relay"))
@@ -128,7 +130,7 @@ def test_a_process_that_starts_during_the_migrations_is_seen(upgrading, database
     assert oldest_code(engine) == BEFORE
 
 
-def test_after_an_override_doctor_reports_an_error(upgrading, database_url, engine):
+def test_doctor_reports_an_error_after_finalize_ignored_a_connected_process(upgrading, database_url, engine):
     with before_0_8(database_url, "escrow"):
         finalized = upgrading("migrate", "--finalize", "--ignore-connected")
         assert finalized.exit_code == 0
@@ -161,7 +163,7 @@ def test_a_login_without_special_rights_sees_other_logins_processes(set_up, data
     assert found == [("escrow", logins["escrow"], None), ("query", logins["escrow"], head_revision())]
 
 
-def test_a_pooler_passes_revisions_on_and_forgets_a_client_that_has_left(
+def test_revisions_are_visible_through_a_pooler_until_the_client_disconnects(
     set_up, database_url, engine, tmp_path
 ):
     def seen():

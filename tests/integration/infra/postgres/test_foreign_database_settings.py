@@ -111,8 +111,8 @@ def assert_an_order_is_released(engine):
         ]
 
 
-def test_an_order_goes_through_whatever_the_database_would_give_a_session(blank_database_url: str) -> None:
-    """From the first migration on: what the code relies on, each session sets itself."""
+def test_order_is_released_despite_unusual_database_session_defaults(blank_database_url: str) -> None:
+    """Every session sets what the code relies on, including those of the migrations."""
     with psycopg.connect(blank_database_url) as connection:
         knows_it = connection.info.server_version >= 170_000
     foreign = FOREIGN | ({"transaction_timeout": "100"} if knows_it else {})
@@ -125,8 +125,8 @@ def test_an_order_goes_through_whatever_the_database_would_give_a_session(blank_
         assert find_violations(engine) == {}
 
 
-def test_a_commit_that_waits_for_more_than_ours_keeps_waiting(database_url: str) -> None:
-    """`on` is the least; a standby that has shown the commit is better."""
+def test_synchronous_commit_is_raised_to_on_but_never_lowered(database_url: str) -> None:
+    """`on` is the minimum. `remote_apply` is stricter, and is kept."""
     back = "ALTER DATABASE {} RESET synchronous_commit"
     for given, kept in (("off", "on"), ("local", "on"), ("remote_apply", "remote_apply")):
         with (
@@ -137,8 +137,8 @@ def test_a_commit_that_waits_for_more_than_ours_keeps_waiting(database_url: str)
             assert connection.execute(text("SHOW synchronous_commit")).scalar_one() == kept
 
 
-def test_a_database_that_was_made_read_only_stays_so(database_url: str) -> None:
-    """Who fences a server off, or keeps a full disk from filling, is not talked over."""
+def test_read_only_database_default_is_not_overridden(database_url: str) -> None:
+    """An administrator may set it to fence a server, or to keep a disk from filling."""
     with (
         altered(
             database_url,
@@ -154,7 +154,7 @@ def test_a_database_that_was_made_read_only_stays_so(database_url: str) -> None:
 
 
 @pytest.mark.parametrize("is_unit_of_work", [False, True], ids=["transaction", "unit of work"])
-def test_after_a_read_only_snapshot_a_fenced_database_is_still_an_outage(
+def test_read_only_database_is_an_outage_even_after_a_snapshot_transaction(
     database_url: str, *, is_unit_of_work: bool
 ) -> None:
     """A console page takes such a snapshot, and its session then returns to the pool."""
@@ -184,7 +184,7 @@ def test_after_a_read_only_snapshot_a_fenced_database_is_still_an_outage(
 def test_database_in_another_encoding_is_refused_with_a_clear_error(
     databases: Any, holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch, command: tuple[str, ...]
 ) -> None:
-    """Text came as bytes, and `migrate` ended in a TypeError."""
+    """Otherwise text would arrive as bytes, and `migrate` would fail with a TypeError."""
     name = databases.create()
     databases.drop(name)
     alter(databases.server_url, f"CREATE DATABASE {name} ENCODING 'SQL_ASCII' TEMPLATE template0")
@@ -198,7 +198,7 @@ def test_database_in_another_encoding_is_refused_with_a_clear_error(
         alter(databases.server_url, f"DROP DATABASE {name} WITH (FORCE)")
 
 
-def test_sessions_without_foreign_keys_are_refused(database_url: str) -> None:
+def test_database_with_session_replication_role_replica_is_refused(database_url: str) -> None:
     with (
         altered(
             database_url,
@@ -232,13 +232,13 @@ def test_tables_in_another_schema_are_not_migrated_a_second_time(
 
 @pytest.fixture
 def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Give the worker a logger of its own: commands, as for the set-up, leave out what is no error."""
+    """Give the worker a fresh logger, because the CLI commands of the set-up log only errors."""
     structlog.reset_defaults()
     monkeypatch.setattr("workers.runtime.process.log", structlog.get_logger())
 
 
 @pytest.mark.parametrize(
-    ("limit", "back", "said", "is_ok"),
+    ("limit", "back", "message", "is_ok"),
     [
         (
             "ALTER DATABASE {} CONNECTION LIMIT 9",
@@ -262,8 +262,8 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     ids=["database", "only the workers fit", "role"],
 )
 @pytest.mark.typed_names
-def test_too_few_sessions_for_the_pools_are_reported(
-    set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, said: str, is_ok: bool
+def test_connection_limit_too_low_for_the_pools_is_reported(
+    set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, message: str, is_ok: bool
 ) -> None:
     with altered(database_url, limit, back=back):
         # Before the command, which sets logging up for itself.
@@ -271,9 +271,9 @@ def test_too_few_sessions_for_the_pools_are_reported(
             check_deployment(engine, settings_for(database_url))
         [server] = [check for check in set_up("doctor", "--json").json["checks"] if check["name"] == "server"]
     assert server["ok"] is is_ok
-    assert said in server["detail"]
+    assert message in server["detail"]
     assert "HOLDFAST_DATABASE_POOL_SIZE" in server["remedy"]
-    assert [line.get("problem") for line in lines] == [said]
+    assert [line.get("problem") for line in lines] == [message]
 
 
 @pytest.fixture(scope="module")
@@ -294,14 +294,14 @@ def several_hosts(pair: PostgresPair, query: str = "") -> str:
     return f"postgresql://holdfast:{of.password}@127.0.0.1:{pair.standby.port},127.0.0.1:{of.port}/holdfast{query}"
 
 
-def test_with_several_hosts_the_one_that_takes_writes_is_found(pair: PostgresPair) -> None:
+def test_multi_host_url_finds_the_writable_server(pair: PostgresPair) -> None:
     url = several_hosts(pair, "?target_session_attrs=read-write")
     migrate(url)
     with database_engine(url) as engine:
         assert_an_order_is_released(engine)
 
 
-def test_several_hosts_that_are_not_told_apart_are_warned_of(
+def test_multi_host_url_without_target_session_attrs_gives_a_warning(
     pair: PostgresPair, holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = several_hosts(pair)
@@ -316,7 +316,7 @@ def test_several_hosts_that_are_not_told_apart_are_warned_of(
     assert f"127.0.0.1:{pair.standby.port},127.0.0.1:{pair.primary.port}/" in checks["database"]["detail"]
 
 
-def test_without_fsync_real_money_is_not_moved_and_play_money_with_a_warning(pair: PostgresPair) -> None:
+def test_fsync_off_is_refused_in_production_and_a_warning_elsewhere(pair: PostgresPair) -> None:
     url = pair.primary.url("holdfast")
     production = settings_for(url).model_copy(update={"environment": Environment.PRODUCTION})
     with database_engine(url) as engine:
@@ -329,7 +329,7 @@ def test_without_fsync_real_money_is_not_moved_and_play_money_with_a_warning(pai
 
 @pytest.mark.parametrize("module", ["workers.payment.worker", "workers.exporter.worker"])
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         (lambda url: url.rpartition("/")[0] + "/nowhere", "there is no database `nowhere`"),
         (lambda url: url + "?options=-c%20nonsense%3D1", "the startup parameter `options` is refused"),
@@ -339,16 +339,16 @@ def test_without_fsync_real_money_is_not_moved_and_play_money_with_a_warning(pai
     ids=["unknown database", "refused option", "misspelt value", "not a number"],
 )
 def test_permanent_error_ends_a_process_with_a_clear_message(
-    blank_database_url: str, module: str, change: Callable[[str], str], said: str
+    blank_database_url: str, module: str, change: Callable[[str], str], message: str
 ) -> None:
     ended = start(module, change(blank_database_url))
     assert ended.returncode == 2, ended.stderr
-    assert said in ended.stderr
+    assert message in ended.stderr
     assert "Traceback" not in ended.stderr
 
 
-def test_a_wrong_password_is_waited_for(database_url: str) -> None:
-    """It may be the server's side that is being mended, as when a password is rotated."""
+def test_wrong_database_password_is_not_treated_as_a_permanent_error(database_url: str) -> None:
+    """The fix may be on the server's side, as during a password rotation."""
     user, _, rest = database_url.partition("://")[2].partition(":")
     url = f"postgresql://{user}:wrong@{rest.partition('@')[2]}"
     with database_engine(url) as engine, pytest.raises(DBAPIError, match="password authentication failed"):

@@ -84,7 +84,7 @@ def sessions(shared_url):
         yield own, sibling, neighbour
 
 
-def test_a_named_schema_equals_public_except_for_its_names_and_lock_numbers(shared_url):
+def test_named_schema_equals_public_except_for_names_and_lock_numbers(shared_url):
     def renamed(definition):
         for old, new in (
             (r"\bpublic\b", f'"{NAMED}"'),
@@ -103,21 +103,21 @@ def test_a_named_schema_equals_public_except_for_its_names_and_lock_numbers(shar
     assert len(found) == len(expected)
 
 
-def test_every_lock_in_a_function_is_one_that_is_translated(shared_url):
+def test_every_lock_in_a_function_uses_the_schemas_own_number(shared_url):
     calls = re.findall(r"advisory_\w+\((.*?)\)", "".join(objects_in(shared_url, NAMED)))
     assert calls
     assert set(calls) <= {str(lock_number(lock, NAMED)) for lock in AdvisoryLock}
 
 
-def test_a_lock_excludes_only_the_same_installation(sessions):
-    def takes(session, lock):
+def test_advisory_lock_blocks_only_sessions_of_the_same_installation(sessions):
+    def try_lock(session, lock):
         return session.scalar(
             text("SELECT pg_try_advisory_xact_lock(:key)"), {"key": lock_key(session, lock)}
         )
 
     own, sibling, neighbour = sessions
     for lock in AdvisoryLock:
-        assert [takes(session, lock) for session in sessions] == [True, False, True], lock
+        assert [try_lock(session, lock) for session in sessions] == [True, False, True], lock
         assert lock_key(neighbour, lock) == lock.value
     for session in (own, neighbour):
         lock_names(session, "own money", ["acme EUR"])
@@ -126,8 +126,8 @@ def test_a_lock_excludes_only_the_same_installation(sessions):
     assert not sibling.scalar(released)
 
 
-def test_a_neighbours_processes_are_not_ours(shared_url, sessions):
-    """The owner's session of a release before 0.8 may be either's, and so counts for both."""
+def test_connected_processes_are_attributed_to_their_own_installation(shared_url, sessions):
+    """A session of the owner from a release before 0.8 could belong to either, and so counts for both."""
     own, _, neighbour = sessions
     login = f"a_{secrets.token_hex(4)}"
     password = secrets.token_hex(8)
@@ -153,14 +153,14 @@ def test_a_neighbours_processes_are_not_ours(shared_url, sessions):
     ]
 
 
-def test_a_migration_does_not_wait_for_the_neighbours(shared_url, sessions):
+def test_migration_does_not_wait_for_another_installations_locks(shared_url, sessions):
     *_, neighbour = sessions
     neighbour.execute(text("SELECT pg_advisory_xact_lock(:key)"), {"key": AdvisoryLock.MIGRATION})
     neighbour.execute(text("LOCK TABLE alembic_version"))
     migrate(shared_url, schema=NAMED, lock_timeout_ms=200)
 
 
-def test_each_has_its_own_approvals_process_and_channel(sessions):
+def test_each_installation_has_its_own_approvals_lock_and_channel(sessions):
     own, _, neighbour = sessions
     assert [approvals.try_lock_executor(session) for session in sessions] == [True, False, True]
     channels = []
@@ -220,7 +220,7 @@ def test_migrate_does_not_silently_ignore_a_search_path(run, copy_of, template_i
     assert "warning: the search_path" in errors, errors
 
 
-def test_a_forgotten_setting_or_a_renamed_schema_creates_no_second_ledger(run, copy_of, template_in):
+def test_missing_schema_setting_or_renamed_schema_creates_no_second_ledger(run, copy_of, template_in):
     url = copy_of(template_in("tested"))
     exit_code, errors = run(url, "migrate")
     assert exit_code == 1, errors
@@ -237,7 +237,7 @@ def test_a_forgotten_setting_or_a_renamed_schema_creates_no_second_ledger(run, c
     assert "rename it back" in errors, errors
 
 
-def test_the_remedy_for_a_renamed_schema_leads_back_and_drops_nothing_else(run, copy_of, template_in):
+def test_suggested_fix_for_a_renamed_schema_works_and_drops_nothing_else(run, copy_of, template_in):
     url = copy_of(
         template_in("public"),
         "ALTER SCHEMA public RENAME TO escrow; CREATE SCHEMA public; CREATE TABLE public.others ()",
@@ -258,14 +258,14 @@ def test_the_remedy_for_a_renamed_schema_leads_back_and_drops_nothing_else(run, 
         ("ALTER SCHEMA tested_connector RENAME TO moved", "`tested_connector` is missing"),
     ],
 )
-def test_a_named_schema_is_never_sent_to_public(run, copy_of, template_in, change, expected):
+def test_renamed_custom_schema_gets_advice_that_drops_nothing(run, copy_of, template_in, change, expected):
     exit_code, errors = run(copy_of(template_in("tested"), change), "migrate")
     assert exit_code == 1, errors
     assert expected in errors, errors
     assert "drop" not in errors.lower(), errors
 
 
-def test_doctor_names_a_login_that_reaches_two_databases(run, copy_of, shared_url):
+def test_doctor_warns_of_a_login_that_reaches_two_databases(run, copy_of, shared_url):
     def warning():
         return [
             finding
@@ -289,7 +289,7 @@ def test_doctor_names_a_login_that_reaches_two_databases(run, copy_of, shared_ur
             owner.execute(f"DROP ROLE {login}")
 
 
-def test_a_login_that_spells_a_schema_keeps_its_name(shared_url):
+def test_login_name_containing_a_schema_name_is_not_translated(shared_url):
     login = "ada@public.example"
     with database_engine(shared_url, database_schema=NAMED) as engine, engine.connect() as connection:
         create_login(connection, login, secrets.token_hex(8))

@@ -17,60 +17,60 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import met_at_a_lock
 
 
-class Tries:
-    """A step's work that writes one event, and remembers how it was asked to."""
+class Attempts:
+    """Emits one event in a transaction, and records whether each attempt was optimistic."""
 
     def __init__(self, harness: Harness, shop: str) -> None:
-        self.hopes: list[bool] = []
+        self.was_optimistic: list[bool] = []
         self._harness = harness
         self._shop = shop
 
-    def tell(self, event_id: UUID) -> None:
+    def emit(self, event_id: UUID) -> None:
         def body(work: UnitOfWork) -> None:
-            self.hopes.append(work.optimistic)
+            self.was_optimistic.append(work.optimistic)
             work.emit_text(event_id, self._shop, "order.held", "{}")
 
         self._harness.transactions.run("tell", body)
 
 
 @pytest.fixture
-def tries(harness: Harness) -> Tries:
-    return Tries(harness, harness.a_shop())
+def attempts(harness: Harness) -> Attempts:
+    return Attempts(harness, harness.a_shop())
 
 
-def test_new_keys_are_written_at_the_first_try(harness: Harness, tries: Tries) -> None:
+def test_new_key_is_inserted_at_the_first_attempt(harness: Harness, attempts: Attempts) -> None:
     event_id = new_id()
-    tries.tell(event_id)
-    assert tries.hopes == [True]
+    attempts.emit(event_id)
+    assert attempts.was_optimistic == [True]
     assert harness.value("SELECT count(*) FROM events WHERE event_id = :id", id=event_id) == 1
 
 
-def test_a_known_key_lets_the_work_be_done_again_asking(harness: Harness, tries: Tries) -> None:
+def test_duplicate_key_retries_the_transaction_with_a_lookup(harness: Harness, attempts: Attempts) -> None:
     event_id = new_id()
-    tries.tell(event_id)
-    tries.tell(event_id)
-    assert tries.hopes == [True, True, False]
+    attempts.emit(event_id)
+    attempts.emit(event_id)
+    assert attempts.was_optimistic == [True, True, False]
 
 
-def test_after_a_known_key_every_step_asks_first_for_a_while(
-    harness: Harness, tries: Tries, monkeypatch: pytest.MonkeyPatch
+def test_optimistic_inserts_pause_for_a_second_after_a_duplicate(
+    harness: Harness, attempts: Attempts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Repeats come in swarms, and each failed try is work thrown away."""
+    """Duplicates come in bursts, and each failed attempt is wasted work."""
     clock = 1_000.0
     monkeypatch.setattr(step_module, "monotonic", lambda: clock)
     event_id = new_id()
-    tries.tell(event_id)
-    tries.tell(event_id)
-    tries.hopes.clear()
+    attempts.emit(event_id)
+    attempts.emit(event_id)
+    attempts.was_optimistic.clear()
     clock += 0.99
-    tries.tell(new_id())
+    attempts.emit(new_id())
     clock += 0.02
-    tries.tell(new_id())
-    assert tries.hopes == [False, True]
+    attempts.emit(new_id())
+    assert attempts.was_optimistic == [False, True]
 
 
-def test_what_the_first_try_wrote_is_rolled_back(harness: Harness) -> None:
-    """The new order of a batch with a known one is booked once, by the second try."""
+def test_writes_of_the_failed_first_attempt_are_rolled_back(harness: Harness) -> None:
+    """In a batch with a duplicate, the new order is booked once, by the second attempt."""
     shop = harness.a_shop()
     known = order_paid(shop)
     new = order_paid(shop)
@@ -82,8 +82,8 @@ def test_what_the_first_try_wrote_is_rolled_back(harness: Harness) -> None:
     assert balance(harness.engine, shop) == {"incoming": -20_000, "received": 20_000}
 
 
-def test_any_other_rule_of_the_database_is_no_reason_to_try_again(harness: Harness) -> None:
-    """A row that breaks a check is wrong however it is written."""
+def test_check_violation_is_not_retried(harness: Harness) -> None:
+    """A retry with a lookup would violate the same check."""
     asked: list[bool] = []
 
     def break_a_check(work: UnitOfWork) -> None:
@@ -95,13 +95,13 @@ def test_any_other_rule_of_the_database_is_no_reason_to_try_again(harness: Harne
     assert asked == [True]
 
 
-def test_two_workers_with_the_same_order_meet_at_its_key(harness: Harness) -> None:
-    """Both hope; one waits for the other's commit, finds its key known, and gives the same answer."""
+def test_two_workers_racing_on_one_order_book_it_once(harness: Harness) -> None:
+    """Both insert optimistically. One waits for the other's commit, finds a duplicate, and answers alike."""
     shop = harness.a_shop()
     event = order_paid(shop, order_data())
     met_at_a_lock(
         harness.engine,
-        # One comes to this lock with its arrival written, the other to that arrival's key.
+        # One waits at this lock after writing its inbox row; the other waits for that row's key.
         "LOCK TABLE payments IN SHARE MODE",
         lambda: harness.send_orders(event),
         lambda: harness.send_orders(event),
@@ -117,7 +117,7 @@ def test_two_workers_with_the_same_order_meet_at_its_key(harness: Harness) -> No
     [["a", "a", "a"], ["a", "b", "a"], ["'; --", "'; --", "'; --"]],
     ids=["equal", "mixed", "hostile"],
 )
-def test_columns_travel_as_one_value_or_many_and_arrive_the_same(
+def test_equal_and_mixed_column_values_are_inserted_correctly(
     harness: Harness, types: list[str], *, optimistic: bool
 ) -> None:
     shop = harness.a_shop()

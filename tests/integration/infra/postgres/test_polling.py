@@ -45,7 +45,7 @@ def test_a_dead_session_is_replaced_for_polls_and_for_transactions(engine: Engin
             terminate(pid)
 
 
-def test_the_query_that_is_sent_with_begin_is_part_of_the_transaction(database_url: str) -> None:
+def test_query_sent_with_begin_is_part_of_the_transaction(database_url: str) -> None:
     query = "SELECT CAST(pg_current_xact_id() AS text), set_config('enable_seqscan', 'off', true)"
     status = text("SELECT pg_xact_status(CAST(:id AS xid8))")
     setting = text("SHOW enable_seqscan")
@@ -66,7 +66,7 @@ def test_the_query_that_is_sent_with_begin_is_part_of_the_transaction(database_u
             assert connection.scalar(setting) == "on"
 
 
-def test_only_the_first_query_of_a_transaction_has_the_pings_deadline(database_url: str) -> None:
+def test_only_a_transactions_first_query_has_the_ping_deadline(database_url: str) -> None:
     deadlines = []
 
     def note(_connection, cursor, *_):

@@ -23,12 +23,12 @@ from workers.runtime.process import WrongDeployment, check_deployment
 
 @pytest.fixture(scope="module")
 def session_pooled(database_url: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Return the URL of the module's database through a PgBouncer as it is when installed."""
+    """Return the URL of the module's database through a PgBouncer with its default configuration."""
     with pgbouncer(database_url, tmp_path_factory.mktemp("session")) as url:
         yield url
 
 
-def test_an_order_goes_through_a_pooler_of_sessions(session_pooled: str) -> None:
+def test_orders_are_released_through_a_session_mode_pooler(session_pooled: str) -> None:
     migrate(session_pooled)
     with database_engine(session_pooled) as engine:
         harness = Harness(engine)
@@ -41,7 +41,7 @@ def test_an_order_goes_through_a_pooler_of_sessions(session_pooled: str) -> None
 
 
 def test_each_session_of_a_pooler_has_our_settings(session_pooled: str) -> None:
-    """With `options` dropped by the pooler there was no time-out, and nobody said so."""
+    """A pooler may silently drop `options`, which would leave the session without timeouts."""
     with database_engine(session_pooled) as engine, ExitStack() as leaving:
         for _ in range(5):
             connection = leaving.enter_context(engine.connect())
@@ -55,7 +55,7 @@ def test_each_session_of_a_pooler_has_our_settings(session_pooled: str) -> None:
             assert connection.connection.driver_connection.prepare_threshold is None  # type: ignore[union-attr]
 
 
-def test_a_session_of_ones_own_keeps_its_prepared_statements(database_url: str) -> None:
+def test_direct_connection_keeps_prepared_statements_enabled(database_url: str) -> None:
     with database_engine(database_url, keeps_plans=False) as engine, engine.connect() as connection:
         driver: Any = connection.connection.driver_connection
         assert driver.prepare_threshold == 5
@@ -97,7 +97,7 @@ SHARING = {
 def test_a_pooler_that_shares_sessions_is_refused(
     database_url: str, tmp_path: Path, kind: str, *, used_by_others: bool
 ) -> None:
-    """It works nearly always, and then one client's statement is answered by another's."""
+    """Such a pooler almost always works, but occasionally gives one client another's result."""
     with pgbouncer(database_url, tmp_path, **SHARING[kind]) as url, ExitStack() as leaving:
         if used_by_others:
             leaving.enter_context(busy(url))
@@ -108,8 +108,10 @@ def test_a_pooler_that_shares_sessions_is_refused(
             assert "set pool_mode = session" in str(refused.value.orig)
 
 
-def test_session_pooling_is_distinguished_from_shared_pooling(database_url: str, tmp_path: Path) -> None:
-    """The witness waits while we are served: the session is ours."""
+def test_session_mode_pooler_with_one_server_connection_is_accepted(
+    database_url: str, tmp_path: Path
+) -> None:
+    """The check's second connection has to wait while ours is served, which shows that ours is not shared."""
     with (
         pgbouncer(database_url, tmp_path, default_pool_size="1") as url,
         database_engine(url) as engine,
@@ -139,14 +141,14 @@ def test_workers_and_commands_explain_how_to_configure_the_pooler(
             assert "set pool_mode = session" in printed.out + printed.err
 
 
-def test_a_start_parameter_that_a_pooler_refuses_is_named(session_pooled: str) -> None:
-    """A PgBouncer as installed refuses `options`; ours are not sent there, so it is the URL's."""
+def test_startup_parameter_refused_by_the_pooler_is_reported(session_pooled: str) -> None:
+    """PgBouncer refuses `options` by default. Holdfast sends it none, so they come from the URL."""
     url = session_pooled + "?options=-c%20work_mem%3D8MB"
     with database_engine(url) as engine, pytest.raises(WrongDeployment, match="startup parameter `options`"):
         check_deployment(engine, settings_for(url))
 
 
-def test_a_database_that_a_pooler_does_not_know_is_named(database_url: str, tmp_path: Path) -> None:
+def test_database_unknown_to_the_pooler_is_reported(database_url: str, tmp_path: Path) -> None:
     with pgbouncer(database_url, tmp_path) as url:
         nowhere = url.rpartition("/")[0] + "/nowhere"
         with (

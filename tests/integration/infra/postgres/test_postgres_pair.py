@@ -19,17 +19,17 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
         yield pair
 
 
-def kept(member: Member) -> int:
+def count_rows(member: Member) -> int:
     return int(member.run("SELECT count(*) FROM kept"))
 
 
-def keep(pair: PostgresPair) -> None:
-    """Write through the URL, that is, wherever writes are taken."""
+def insert_row(pair: PostgresPair) -> None:
+    """Write through the multi-host URL, which selects the writable server."""
     with psycopg.connect(pair.url("postgres"), connect_timeout=5) as connection:
         connection.execute("INSERT INTO kept VALUES (1)")
 
 
-def test_a_server_that_refuses_writes_says_so_in_sessions_that_are_open(pair: PostgresPair) -> None:
+def test_read_only_mode_applies_to_open_sessions(pair: PostgresPair) -> None:
     with psycopg.connect(pair.primary.url("postgres"), autocommit=True) as session:
         session.execute("INSERT INTO kept VALUES (1)")
         with pair.read_only(), pytest.raises(errors.ReadOnlySqlTransaction):
@@ -37,24 +37,24 @@ def test_a_server_that_refuses_writes_says_so_in_sessions_that_are_open(pair: Po
         session.execute("INSERT INTO kept VALUES (1)")
 
 
-def test_a_standby_that_is_cut_off_lags_and_one_that_pauses_replays_later(pair: PostgresPair) -> None:
+def test_disconnected_or_paused_standby_lags_and_then_catches_up(pair: PostgresPair) -> None:
     pair.wait_until_caught_up()
-    before = kept(pair.standby)
+    before = count_rows(pair.standby)
     pair.cut_off_standby()
-    keep(pair)
-    assert kept(pair.primary) == before + 1
-    assert kept(pair.standby) == before
+    insert_row(pair)
+    assert count_rows(pair.primary) == before + 1
+    assert count_rows(pair.standby) == before
     pair.reconnect_standby()
     pair.wait_until_caught_up()
     pair.pause_replay()
-    keep(pair)
-    assert kept(pair.standby) == before + 1
+    insert_row(pair)
+    assert count_rows(pair.standby) == before + 1
     pair.resume_replay()
     pair.wait_until_caught_up()
-    assert kept(pair.standby) == before + 2
+    assert count_rows(pair.standby) == before + 2
 
 
-def test_a_frozen_server_takes_connections_and_answers_nothing(pair: PostgresPair) -> None:
+def test_connection_to_a_frozen_server_times_out(pair: PostgresPair) -> None:
     pair.freeze(pair.primary)
     try:
         with pytest.raises(errors.ConnectionTimeout):
@@ -63,26 +63,26 @@ def test_a_frozen_server_takes_connections_and_answers_nothing(pair: PostgresPai
             )
     finally:
         pair.thaw(pair.primary)
-    keep(pair)
+    insert_row(pair)
 
 
 def test_after_each_kind_of_failover_writes_go_to_the_promoted_server(pair: PostgresPair) -> None:
     first = pair.primary
     second = pair.standby
     pair.make_synchronous()
-    count = kept(pair.primary)
+    count = count_rows(pair.primary)
     pair.switch_over()
     assert pair.primary is second, "they have changed places"
-    keep(pair)
-    assert kept(second) == count + 1
-    assert kept(first) == count
+    insert_row(pair)
+    assert count_rows(second) == count + 1
+    assert count_rows(first) == count
     assert second.timeline > first.timeline
     pair.demote(first)
     assert first.is_standby, "and still not the new primary's: it has gone on by a checkpoint"
     pair.rebuild_standby()
     assert first.is_standby
-    assert kept(first) == count + 1
+    assert count_rows(first) == count + 1
     pair.fail_over()
     assert pair.primary is first
-    keep(pair)
-    assert kept(first) == count + 2
+    insert_row(pair)
+    assert count_rows(first) == count + 2

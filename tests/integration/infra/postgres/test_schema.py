@@ -41,10 +41,10 @@ def test_migrated_schema_has_the_tables_that_queries_expect(database_url: str) -
     assert differences == []
 
 
-def test_migrated_schema_has_the_checks_and_indexes_that_the_tables_name(
+def test_migrated_checks_and_indexes_match_the_table_definitions(
     database_url: str, blank_database_url: str
 ) -> None:
-    """A rule that stands in the model but not in the database protects nobody."""
+    """A constraint that is only in the model is not enforced."""
     engine = create_engine(_sqlalchemy(blank_database_url))
     with engine.begin() as connection:
         connection.execute(text(f"CREATE SCHEMA IF NOT EXISTS {read_schema()}"))

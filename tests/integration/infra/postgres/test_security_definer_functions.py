@@ -10,7 +10,7 @@ from sqlalchemy import create_engine
 
 from infra.postgres.roles import GRANTS, grant_roles, role_name
 
-_SLIPPED_UNDER = """
+_SHADOWING_OBJECTS = """
     CREATE FUNCTION pg_temp.steal() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
         UPDATE shops SET fee_bps = 0;
         RAISE EXCEPTION 'this ran as %', current_user;
@@ -39,8 +39,8 @@ def granted_url(database_url: str) -> str:
 
 
 @pytest.mark.parametrize("process", GRANTS)
-def test_nothing_that_a_caller_brings_runs_as_the_owner(granted_url: str, process: str) -> None:
-    """A temporary table is found before all others, and its triggers run as whoever writes to it."""
+def test_callers_temporary_triggers_never_run_as_the_function_owner(granted_url: str, process: str) -> None:
+    """Temporary tables come first in the search path, and their triggers run as the writing role."""
     login = f"hf_test_{process}_{secrets.token_hex(4)}"
     role = role_name(process)
     with closing(psycopg.connect(granted_url)) as session:
@@ -49,7 +49,7 @@ def test_nothing_that_a_caller_brings_runs_as_the_owner(granted_url: str, proces
             sql.SQL("CREATE ROLE {} IN ROLE {}").format(sql.Identifier(login), sql.Identifier(role))
         )
         session.execute(sql.SQL("SET LOCAL ROLE {}").format(sql.Identifier(login)))
-        session.execute(_SLIPPED_UNDER)
+        session.execute(_SHADOWING_OBJECTS)
         for caller, statement in _AS_THE_OWNER.items():
             with session.transaction(force_rollback=True):
                 if caller == process:

@@ -65,8 +65,8 @@ def an_engine(
 
 
 @pytest.fixture
-def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What takes ten seconds and five in an installation takes one here."""
+def short_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shorten the client-side deadlines from five or ten seconds to about one."""
     monkeypatch.setattr("infra.postgres.engine.MARGIN_SECONDS", 0.2)
     for place in ("client_deadlines", "engine", "probe"):
         monkeypatch.setattr(f"infra.postgres.{place}.PING_SECONDS", 1.0)
@@ -84,7 +84,7 @@ def server_of(engine: Engine) -> int:
 
 
 def sessions_of(engine: Engine, count: int = 2) -> set[int]:
-    """Return the processes that serve so many sessions of the pool."""
+    """Return the backend pids of `count` sessions of the pool."""
     with ExitStack() as leaving:
         connections = [leaving.enter_context(engine.connect()) for _ in range(count)]
         return {
@@ -97,8 +97,8 @@ def writes(engine: Engine) -> None:
         connection.execute(WRITE)
 
 
-def test_a_session_that_met_a_read_only_server_is_not_used_again(pair: PostgresPair) -> None:
-    """Others of the same pool met it too, though they have not noticed."""
+def test_pool_is_discarded_after_a_write_hits_a_read_only_server(pair: PostgresPair) -> None:
+    """The pool's other sessions are connected to the same server, although they have seen no error."""
     with an_engine(pair) as engine:
         before = sessions_of(engine)
         with pair.read_only(), pytest.raises(DBAPIError) as raised:
@@ -109,7 +109,7 @@ def test_a_session_that_met_a_read_only_server_is_not_used_again(pair: PostgresP
         assert not before & sessions_of(engine)
 
 
-def test_the_database_is_back_when_it_takes_writes_and_not_when_it_answers(pair: PostgresPair) -> None:
+def test_database_counts_as_recovered_only_when_it_accepts_writes(pair: PostgresPair) -> None:
     with an_engine(pair) as engine, ThreadPoolExecutor(1) as waiting:
         with pair.read_only():
             back = waiting.submit(wait_for_database, engine, threading.Event())
@@ -121,11 +121,11 @@ def test_the_database_is_back_when_it_takes_writes_and_not_when_it_answers(pair:
         assert not wait_for_database(engine, threading.Event())
 
 
-def test_a_full_disk_is_noticed_by_whoever_asks_whether_the_database_is_back(pair: PostgresPair) -> None:
+def test_recovery_probe_keeps_waiting_while_the_disk_is_full(pair: PostgresPair) -> None:
     """
-    What a step needs is room, so the probe needs some.
+    Real work needs disk space, so the probe must need some too.
 
-    PostgreSQL says 53100 where a table can't grow; here it is told to say so of all that fills a page.
+    PostgreSQL raises 53100 when a table cannot grow. Here a trigger raises it for any row above one page.
     """
     with an_engine(pair) as engine, ThreadPoolExecutor(1) as waiting:
         full = """
@@ -146,8 +146,8 @@ def test_a_full_disk_is_noticed_by_whoever_asks_whether_the_database_is_back(pai
         assert back.result(20)
 
 
-def test_reader_also_leaves_a_server_that_turned_read_only(pair: PostgresPair) -> None:
-    """An exporter never writes, so no error would tell it that its books are of a server left behind."""
+def test_reader_also_disconnects_from_a_server_that_turned_read_only(pair: PostgresPair) -> None:
+    """The exporter never writes, so no error would reveal that it is reading a former primary."""
     with an_engine(pair) as engine:
         before = sessions_of(engine, 1)
         with engine.connect() as connection:
@@ -158,9 +158,7 @@ def test_reader_also_leaves_a_server_that_turned_read_only(pair: PostgresPair) -
         assert not before & sessions_of(engine, 1)
 
 
-def test_a_process_without_work_notices_a_read_only_server(
-    pair: PostgresPair, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_idle_process_detects_a_read_only_server(pair: PostgresPair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("workers.runtime.database_watch._ASK_SECONDS", 0.1)
     availability = Availability()
     stopping = threading.Event()
@@ -196,8 +194,10 @@ def test_doctor_tries_a_write_and_rolls_it_back(pair: PostgresPair) -> None:
             )
 
 
-def test_a_commit_that_waits_for_its_standby_is_waited_for(pair: PostgresPair, soon: None) -> None:
-    """The server lives, and promises nothing that one machine alone has."""
+def test_commit_keeps_waiting_for_a_frozen_synchronous_standby(
+    pair: PostgresPair, short_deadlines: None
+) -> None:
+    """The primary is alive, and rightly does not confirm a commit that only it has stored."""
     pair.make_synchronous()
     with an_engine(pair, commit=60.0) as engine, ThreadPoolExecutor(1) as committing:
         engine.connect().close()
@@ -213,7 +213,7 @@ def test_a_commit_that_waits_for_its_standby_is_waited_for(pair: PostgresPair, s
         committed.result(20)
 
 
-def test_a_commit_is_not_waited_for_longer_than_was_set(pair: PostgresPair, soon: None) -> None:
+def test_commit_fails_after_the_configured_commit_timeout(pair: PostgresPair, short_deadlines: None) -> None:
     pair.make_synchronous()
     with an_engine(pair, commit=2.0) as engine, an_engine(pair) as patient:
         engine.connect().close()
@@ -231,8 +231,8 @@ def test_a_commit_is_not_waited_for_longer_than_was_set(pair: PostgresPair, soon
     pair.primary.run("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
 
 
-def test_a_statement_without_a_time_out_is_waited_for_as_long_as_the_server_lives(
-    pair: PostgresPair, soon: None
+def test_statement_without_a_timeout_waits_while_the_server_is_alive(
+    pair: PostgresPair, short_deadlines: None
 ) -> None:
     """An audit of a large ledger takes minutes, and a migration hours."""
     with an_engine(pair) as engine, ThreadPoolExecutor(1) as waiting:
@@ -252,8 +252,8 @@ def test_a_statement_without_a_time_out_is_waited_for_as_long_as_the_server_live
         assert isinstance(late.value.orig, errors.QueryCanceled), "the next one has its time-out again"
 
 
-def test_a_host_that_does_not_answer_is_waited_for_once_and_not_by_every_session(pair: PostgresPair) -> None:
-    """Else `holdfast doctor`, whose checks have a session each, says that a healthy primary hangs."""
+def test_unresponsive_host_is_tried_once_and_skipped_by_later_sessions(pair: PostgresPair) -> None:
+    """Otherwise `holdfast doctor`, with a session for each check, would report a healthy primary as hung."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
         ports = f"port={silent.getsockname()[1]},{pair.primary.port}"
         url = re.sub(r"port=\d+,\d+", ports, pair.url(DATABASE))
@@ -268,8 +268,8 @@ def test_a_host_that_does_not_answer_is_waited_for_once_and_not_by_every_session
             silent.accept()
 
 
-def test_a_frozen_primary_is_waited_for_until_the_deadline_and_the_promoted_server_found(
-    pair: PostgresPair, soon: None
+def test_frozen_primary_times_out_and_the_promoted_server_is_used(
+    pair: PostgresPair, short_deadlines: None
 ) -> None:
     old = pair.primary
     with an_engine(pair) as engine, ThreadPoolExecutor(2) as waiting:

@@ -25,7 +25,7 @@ def settings_of(url, environment):
     return settings.model_copy(update={"environment": environment})
 
 
-def test_a_production_database_refuses_it_when_new_and_later(url):
+def test_production_database_always_refuses_one_operator_mode(url):
     settings = settings_of(url, Environment.PRODUCTION)
     with pytest.raises(CommandFailed, match="--one-operator cannot switch dual control off"):
         upgrade_database(settings, one_operator=True)
@@ -39,7 +39,7 @@ def test_a_production_database_refuses_it_when_new_and_later(url):
         )
 
 
-def test_a_team_of_one_can_repeat_it_also_after_a_second_operator_has_joined(url):
+def test_one_operator_flag_is_repeatable_but_ignored_after_a_second_joins(url):
     settings = settings_of(url, Environment.DEVELOPMENT)
     with database_engine(url) as engine:
 

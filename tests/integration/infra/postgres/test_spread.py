@@ -22,7 +22,7 @@ def test_all_connections_share_the_first_ones_snapshot(engine: Engine) -> None:
 
 
 def test_one_failure_cancels_the_running_queries(engine: Engine) -> None:
-    """Else whoever stops an audit waits for its longest check."""
+    """Otherwise stopping an audit would wait for its longest check."""
 
     def sleep(connection: Connection) -> None:
         connection.execute(text("SELECT pg_sleep(600)"))

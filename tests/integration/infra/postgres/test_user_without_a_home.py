@@ -9,7 +9,7 @@ from infra.postgres.probe import must_be_the_primary
 from tests.workflow_support.harness import database_engine
 
 
-def test_a_session_is_checked_without_the_users_home(database_url, monkeypatch):
+def test_session_checks_work_without_a_home_directory(database_url, monkeypatch):
     with (
         database_engine(database_url) as engine,
         engine.connect() as connection,

@@ -39,5 +39,5 @@ def url(applied_url: str) -> Iterator[str]:
 
 @pytest.fixture
 def fresh_url(make_vhost: Callable[[], str]) -> str:
-    """A vhost without anything."""
+    """An empty vhost."""
     return make_vhost()

@@ -58,10 +58,9 @@ def broker_version(url: str) -> tuple[int, ...]:
 @contextmanager
 def memory_alarm(node: PrivateRabbitMQ) -> Iterator[None]:
     """
-    The broker short of memory: it blocks every connection that publishes.
+    Raise the broker's memory alarm, which blocks every connection that publishes.
 
-    An alarm reaches the connections some time after it was set; it is waited for here until none of
-    them would let a message through any more.
+    An alarm reaches the connections with a delay, so this waits until none of them accepts a message.
     """
     alarm = "{resource_limit, memory, node()}"
     try:
@@ -87,7 +86,7 @@ def depth(url: str, queue_name: str) -> int:
 
 
 def is_empty(url: str, queue_name: str) -> bool:
-    """Whether nothing is left, neither ready nor unacknowledged: deleting on condition tells, purging not."""
+    """Return whether the queue has no ready message."""
     return depth(url, queue_name) == 0
 
 
@@ -137,7 +136,7 @@ def send_commands(url: str, *bodies: bytes, type_: str = "hold_funds", **propert
 
 
 class Cable:
-    """A TCP connection's middle: it can be pulled out, kept out, or fall silent."""
+    """A TCP proxy whose connections can be cut, refused or made silent."""
 
     def __init__(self, url: str) -> None:
         parts = urlsplit(url)
@@ -202,19 +201,19 @@ class Cable:
 
 
 class Unavailable(Exception):
-    """The database is away."""
+    """The database is unavailable."""
 
 
 class Broken(Exception):
-    """The session ended in the middle of the work."""
+    """The database session broke during the work."""
 
 
 class Poison(Exception):
-    """This message can never be done."""
+    """A permanent failure of this message."""
 
 
 class TryLater(Exception):
-    """Might work another time."""
+    """A temporary failure, which a retry may fix."""
 
 
 def classify(error: BaseException) -> Failure:
@@ -227,7 +226,7 @@ def classify(error: BaseException) -> Failure:
 
 @dataclass
 class Recorder:
-    """A handler that remembers what it got; `behave` decides what becomes of it."""
+    """A handler that records its deliveries. `behave` runs on each batch, and may block or raise."""
 
     behave: Callable[[Sequence[Delivery]], None] = lambda _deliveries: None
     batches: list[list[Delivery]] = field(default_factory=list)
@@ -244,7 +243,7 @@ class Recorder:
 
 
 def failing_for(*bad: bytes, error: type[Exception]) -> Callable[[Sequence[Delivery]], None]:
-    """Let a recorder fail where one of these bodies is in the batch."""
+    """Return a `behave` function that raises if one of these bodies is in the batch."""
 
     def behave(deliveries: Sequence[Delivery]) -> None:
         if any(delivery.body in bad for delivery in deliveries):

@@ -38,7 +38,7 @@ def _short_retry_delays(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def failing_with(error: type[Exception]) -> Recorder:
-    """A handler that fails for bodies that say so."""
+    """Return a handler that raises `error` for bodies that begin with `bad`."""
 
     def behave(deliveries: Sequence[Delivery]) -> None:
         if any(delivery.body.startswith(b"bad") for delivery in deliveries):
@@ -51,7 +51,7 @@ def command(url: str, queue: str, *bodies: bytes) -> None:
     send(url, "holdfast.deliver", queue, *bodies, type="do")
 
 
-def waits(queue: str, waits_for: str, because: str) -> bool:
+def is_blocked(queue: str, waits_for: str, because: str) -> bool:
     labels = {"queue": queue, "waits_for": waits_for, "because": because}
     return REGISTRY.get_sample_value("holdfast_queue_waits", labels) == 1
 
@@ -64,37 +64,37 @@ def missing(url: str) -> set[str]:
     }
 
 
-def test_a_missing_dead_letter_queue_stops_its_own_queue_only_and_the_message_gets_there_once(
+def test_missing_dead_letter_queue_blocks_only_its_own_work_queue(
     url: str,
 ) -> None:
-    """One deleted queue used to stop the whole process."""
+    """Once the dead-letter queue exists again, the message reaches it exactly once."""
     stuck = failing_with(Poison)
-    lively = Recorder()
+    healthy = Recorder()
     with amqp(url) as channel:
         channel.queue_delete("payment.match.XQ")
-    place = (
+    harness = (
         WorkerHarness(url)
         .on("payment.match", stuck, actor_name="do")
-        .on("payment.intake", lively, external=True)
+        .on("payment.intake", healthy, external=True)
     )
-    with capture_logs() as logs, place:
+    with capture_logs() as logs, harness:
         command(url, "payment.match", b"bad")
-        wait_until(lambda: "waits for" in (place.broker.unready_because or ""))
-        assert place.broker.unready_because == "payment.match waits for payment.match.XQ (unroutable)"
-        wait_until(lambda: waits("payment.match", "payment.match.XQ", "unroutable"))
+        wait_until(lambda: "waits for" in (harness.broker.unready_because or ""))
+        assert harness.broker.unready_because == "payment.match waits for payment.match.XQ (unroutable)"
+        wait_until(lambda: is_blocked("payment.match", "payment.match.XQ", "unroutable"))
         assert missing(url) == {"payment.match.XQ"}
-        assert place.broker.availability.open
+        assert harness.broker.availability.open
         command(url, "payment.match", b"behind it")
         for number in range(6):
             body = str(number).encode()
             send(url, "holdfast.inbound", "order.paid", body)
-            wait_until(lambda body=body: body in lively.bodies)
+            wait_until(lambda body=body: body in healthy.bodies)
         assert stuck.bodies == []
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "payment.match.XQ").body == b"bad"
         wait_until(lambda: stuck.bodies == [b"behind it"])
-        wait_until(lambda: place.broker.ready)
-    assert not waits("payment.match", "payment.match.XQ", "unroutable")
+        wait_until(lambda: harness.broker.ready)
+    assert not is_blocked("payment.match", "payment.match.XQ", "unroutable")
     assert depth(url, "payment.match") == 0
     assert depth(url, "payment.match.XQ") == 0
     emitted = [line for line in logs if line["event"] == "queue_waits"]
@@ -107,30 +107,30 @@ def test_a_missing_dead_letter_queue_stops_its_own_queue_only_and_the_message_ge
     )
 
 
-def test_more_queues_than_threads_may_wait_and_the_others_go_on(url: str) -> None:
+def test_more_blocked_queues_than_threads_do_not_stall_other_queues(url: str) -> None:
     lost = ("payment.match", "escrow.hold", "escrow.release")
-    lively = Recorder()
-    place = WorkerHarness(url, threads=2).on("payment.intake", lively, external=True)
+    healthy = Recorder()
+    harness = WorkerHarness(url, threads=2).on("payment.intake", healthy, external=True)
     for queue in lost:
-        place.on(queue, failing_with(Poison), actor_name=f"do.{queue}")
+        harness.on(queue, failing_with(Poison), actor_name=f"do.{queue}")
     with amqp(url) as channel:
         for queue in lost:
             channel.queue_delete(f"{queue}.XQ")
-    with place:
+    with harness:
         for queue in lost:
             send(url, "holdfast.deliver", queue, b"bad", type=f"do.{queue}")
-        wait_until(lambda: all(queue in (place.broker.unready_because or "") for queue in lost))
+        wait_until(lambda: all(queue in (harness.broker.unready_because or "") for queue in lost))
         send(url, "holdfast.inbound", "order.paid", b"order")
-        wait_until(lambda: lively.bodies == [b"order"])
+        wait_until(lambda: healthy.bodies == [b"order"])
         declaring.apply(url, DAY_SECONDS)
         assert [read(url, f"{queue}.XQ").body for queue in lost] == [b"bad"] * 3
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
     assert [depth(url, f"{queue}.XQ") for queue in lost] == [0, 0, 0]
 
 
 @pytest.fixture
-def bounded(test_servers: Any, url: str) -> Callable[[str], Any]:
-    """Return what bounds a queue by a policy, as an operator would, so that it refuses what is too much."""
+def limit_length(test_servers: Any, url: str) -> Callable[[str], Any]:
+    """Return a context manager that limits a queue's length by a policy, so that it rejects publishes."""
     vhost = quote(urlsplit(url).path[1:], safe="")
     policy = f"{test_servers.rabbitmq.management_url}/api/policies/{vhost}/bounded"
 
@@ -150,19 +150,21 @@ def bounded(test_servers: Any, url: str) -> Callable[[str], Any]:
     return bound
 
 
-def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Callable[[str], Any]) -> None:
+def test_a_full_dead_letter_queue_stops_its_own_queue_only(
+    url: str, limit_length: Callable[[str], Any]
+) -> None:
     stuck = failing_with(Poison)
-    lively = Recorder()
-    place = (
+    healthy = Recorder()
+    harness = (
         WorkerHarness(url)
         .on("payment.match", stuck, actor_name="do")
-        .on("payment.intake", lively, external=True)
+        .on("payment.intake", healthy, external=True)
     )
-    with bounded("payment.match.XQ"), place:
+    with limit_length("payment.match.XQ"), harness:
         sent: list[bytes] = []
 
         def waits_full() -> bool:
-            if waits("payment.match", "payment.match.XQ", "refused"):
+            if is_blocked("payment.match", "payment.match.XQ", "refused"):
                 return True
             sent.append(b"bad %d" % len(sent))
             command(url, "payment.match", sent[-1])
@@ -170,12 +172,12 @@ def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Ca
 
         wait_until(waits_full)
         send(url, "holdfast.inbound", "order.paid", b"order")
-        wait_until(lambda: lively.bodies == [b"order"])
+        wait_until(lambda: healthy.bodies == [b"order"])
         arrived = []
         # What a relay does: it takes dead letters out, and there is room again.
         while len(arrived) < len(sent):
             arrived.append(read(url, "payment.match.XQ").body)
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
         assert sorted(arrived) == sorted(sent)
     assert depth(url, "payment.match") == 0
     assert depth(url, "payment.match.XQ") == 0
@@ -184,58 +186,58 @@ def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Ca
 def test_a_missing_retry_exchange_stops_its_own_queue_only(url: str) -> None:
     """The first retry waits 1 to 2 seconds: it enters the ladder at its lowest rung."""
     stuck = failing_with(TryLater)
-    lively = Recorder()
+    healthy = Recorder()
     with amqp(url) as channel:
         channel.exchange_delete("holdfast.delay.rung.0")
-    place = (
+    harness = (
         WorkerHarness(url)
         .on("payment.match", stuck, actor_name="do")
-        .on("payment.intake", lively, external=True)
+        .on("payment.intake", healthy, external=True)
     )
-    with place:
+    with harness:
         command(url, "payment.match", b"bad")
-        wait_until(lambda: waits("payment.match", "holdfast.delay.rung.0", "missing"))
+        wait_until(lambda: is_blocked("payment.match", "holdfast.delay.rung.0", "missing"))
         assert "holdfast.delay.rung.0" in missing(url)
         send(url, "holdfast.inbound", "order.paid", b"order")
-        wait_until(lambda: lively.bodies == [b"order"])
+        wait_until(lambda: healthy.bodies == [b"order"])
         declaring.apply(url, DAY_SECONDS)
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
         wait_until(lambda: any(delivery.attempt == 1 for batch in stuck.batches for delivery in batch))
 
 
-def test_a_quarantine_that_takes_nothing_stops_the_queue_of_the_message_only(url: str) -> None:
-    lively = Recorder()
-    place = WorkerHarness(url)
+def test_missing_quarantine_queue_blocks_only_the_messages_own_queue(url: str) -> None:
+    healthy = Recorder()
+    harness = WorkerHarness(url)
 
     def admit(deliveries: Sequence[Delivery]) -> None:
         copies = [quarantine_message(delivery, "bad_signature", "none") for delivery in deliveries]
-        for copy, outcome in zip(copies, place.publisher.publish(copies), strict=True):
+        for copy, outcome in zip(copies, harness.publisher.publish(copies), strict=True):
             if outcome is not PublishOutcome.CONFIRMED:
                 raise QuarantineUnavailable(copy, outcome)
 
-    place.on("payment.intake", admit, external=True).on("payment.match", lively, actor_name="do")
+    harness.on("payment.intake", admit, external=True).on("payment.match", healthy, actor_name="do")
     with amqp(url) as channel:
         channel.queue_delete("quarantine")
-    with place:
+    with harness:
         send(url, "holdfast.inbound", "order.paid", b"forged")
-        wait_until(lambda: waits("payment.intake", "quarantine", "unroutable"))
+        wait_until(lambda: is_blocked("payment.intake", "quarantine", "unroutable"))
         command(url, "payment.match", b"good")
-        wait_until(lambda: lively.bodies == [b"good"])
+        wait_until(lambda: healthy.bodies == [b"good"])
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "quarantine").body == b"forged"
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
     assert depth(url, "payment.intake") == 0
     assert depth(url, "quarantine") == 0
 
 
-def test_a_wait_too_long_for_the_broker_hands_the_messages_back_and_begins_anew(
+def test_long_blocked_queue_requeues_its_messages_and_tries_again(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """RabbitMQ closes a channel whose messages stay unacknowledged for half an hour."""
     stuck = failing_with(Poison)
     with amqp(url) as channel:
         channel.queue_delete("payment.match.XQ")
-    with capture_logs() as logs, WorkerHarness(url).on("payment.match", stuck, actor_name="do") as place:
+    with capture_logs() as logs, WorkerHarness(url).on("payment.match", stuck, actor_name="do") as harness:
         # Not during the repair: a hand-back between the publish and its acknowledgement makes a duplicate.
         with monkeypatch.context() as patch:
             patch.setattr(consumer_module, "WAIT_SECONDS", 0.5)
@@ -243,16 +245,16 @@ def test_a_wait_too_long_for_the_broker_hands_the_messages_back_and_begins_anew(
             wait_until(lambda: sum(line["event"] == "queue_waits" for line in logs) >= 2)
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "payment.match.XQ").body == b"bad"
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
     assert depth(url, "payment.match") == 0
     assert depth(url, "payment.match.XQ") == 0
 
 
-def test_stopping_while_a_queue_waits_hands_its_messages_back(url: str) -> None:
+def test_stopping_requeues_the_messages_of_a_blocked_queue(url: str) -> None:
     with amqp(url) as channel:
         channel.queue_delete("payment.match.XQ")
-    with WorkerHarness(url).on("payment.match", failing_with(Poison), actor_name="do") as place:
+    with WorkerHarness(url).on("payment.match", failing_with(Poison), actor_name="do") as harness:
         command(url, "payment.match", b"bad")
-        wait_until(lambda: "waits for" in (place.broker.unready_because or ""))
+        wait_until(lambda: "waits for" in (harness.broker.unready_because or ""))
     wait_until(lambda: depth(url, "payment.match") == 1)
-    assert not waits("payment.match", "payment.match.XQ", "unroutable")
+    assert not is_blocked("payment.match", "payment.match.XQ", "unroutable")

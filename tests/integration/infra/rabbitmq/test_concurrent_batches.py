@@ -23,7 +23,7 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
 MIB = 1 << 20
 
 
-def test_batches_of_two_threads_finish_in_any_order_and_all_are_acknowledged(url: str) -> None:
+def test_batches_finishing_out_of_order_are_all_acknowledged(url: str) -> None:
     send_commands(url, *NUMBERS)
     first_may_end = threading.Event()
     lock = threading.Lock()
@@ -48,12 +48,12 @@ def test_batches_of_two_threads_finish_in_any_order_and_all_are_acknowledged(url
     assert depth(url, "escrow.hold") == 0
 
 
-def _in_hand(consumer: QueueConsumer) -> int:
-    """How many messages wait for a batch of theirs; a copy first, since the consumer's thread goes on."""
+def _buffered_count(consumer: QueueConsumer) -> int:
+    """Count the buffered messages. Copies the buffers first, because the consumer's thread changes them."""
     return sum(len(waiting.buffered) for waiting in list(consumer._buffers.values()))
 
 
-def test_while_everybody_is_busy_a_batch_grows_and_a_full_one_is_handed_out(url: str) -> None:
+def test_batch_fills_up_to_its_limit_while_all_threads_are_busy(url: str) -> None:
     entered = threading.Event()
     leave = threading.Event()
     sizes: list[int] = []
@@ -64,13 +64,13 @@ def test_while_everybody_is_busy_a_batch_grows_and_a_full_one_is_handed_out(url:
         leave.wait(20)
 
     send_commands(url, b"first")
-    place = WorkerHarness(url, threads=1, batch_bound=40, prefetch_batches=4)
-    with place.on("escrow.hold", Recorder(hang), actor_name="hold_funds"):
+    harness = WorkerHarness(url, threads=1, batch_bound=40, prefetch_batches=4)
+    with harness.on("escrow.hold", Recorder(hang), actor_name="hold_funds"):
         assert entered.wait(20)
         send_commands(url, *[b"later"] * 60)
-        (consumer,) = place.broker._consumers.values()
+        (consumer,) = harness.broker._consumers.values()
         # One at work, a full one ahead, the rest still growing.
-        wait_until(lambda: (consumer._unfinished_batches, _in_hand(consumer)) == (2, 20))
+        wait_until(lambda: (consumer._unfinished_batches, _buffered_count(consumer)) == (2, 20))
         leave.set()
         wait_until(lambda: sum(sizes) == 61)
     assert sizes == [1, 40, 20]
@@ -88,7 +88,7 @@ def _hanging_first(
     return hang_first
 
 
-def test_while_a_batch_is_at_work_the_next_one_grows_though_somebody_is_free(
+def test_next_batch_grows_while_one_runs_even_with_a_free_thread(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
@@ -96,22 +96,22 @@ def test_while_a_batch_is_at_work_the_next_one_grows_though_somebody_is_free(
     leave = threading.Event()
     sizes = list[int]()
     send_commands(url, b"first")
-    place = WorkerHarness(url, threads=2, batch_bound=40, prefetch_batches=4)
-    with place.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
+    harness = WorkerHarness(url, threads=2, batch_bound=40, prefetch_batches=4)
+    with harness.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
         assert entered.wait(20)
         send_commands(url, *[b"later"] * 60)
-        (consumer,) = place.broker._consumers.values()
+        (consumer,) = harness.broker._consumers.values()
         wait_until(lambda: sizes == [1, 40])
-        wait_until(lambda: _in_hand(consumer) == 20)
+        wait_until(lambda: _buffered_count(consumer) == 20)
         leave.set()
         wait_until(lambda: sum(sizes) == 61)
     assert sizes == [1, 40, 20]
 
 
-def test_next_batch_has_time_to_grow_when_one_of_two_long_batches_ends(
+def test_next_batch_keeps_growing_when_one_of_two_long_batches_ends(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In a backlog each acknowledgement lets more in; the first few of them are no batch of their own."""
+    """In a backlog each ack admits more messages, and the first few must not become a batch of their own."""
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
     leave = {b"first": threading.Event(), b"second": threading.Event()}
     sizes = list[int]()
@@ -121,36 +121,36 @@ def test_next_batch_has_time_to_grow_when_one_of_two_long_batches_ends(
         assert deliveries[0].body not in leave or leave[deliveries[0].body].wait(20)
 
     send_commands(url, b"first")
-    place = WorkerHarness(url, threads=2, batch_bound=2, prefetch_batches=4)
-    with place.on("escrow.hold", Recorder(hang), actor_name="hold_funds"):
+    harness = WorkerHarness(url, threads=2, batch_bound=2, prefetch_batches=4)
+    with harness.on("escrow.hold", Recorder(hang), actor_name="hold_funds"):
         wait_until(lambda: sizes == [1])
         send_commands(url, b"second", b"second")
         wait_until(lambda: sizes == [1, 2])
-        (consumer,) = place.broker._consumers.values()
+        (consumer,) = harness.broker._consumers.values()
         consumer._taken_at -= 120
         leave[b"second"].set()
         wait_until(lambda: consumer._unfinished_batches == 1)
         send_commands(url, b"third")
-        wait_until(lambda: _in_hand(consumer) == 1)
+        wait_until(lambda: _buffered_count(consumer) == 1)
         send_commands(url, b"third")
         wait_until(lambda: sum(sizes) == 5)
         leave[b"first"].set()
     assert sizes == [1, 2, 2]
 
 
-def test_messages_of_another_kind_do_not_wait_for_a_batch_to_grow(
+def test_other_command_type_does_not_wait_for_a_batch_to_grow(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One of each kind waits behind a batch that is at work; neither makes the other's batch larger."""
+    """One command of each type waits behind a running batch, and they could never share a batch."""
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
     entered = threading.Event()
     leave = threading.Event()
     sizes = list[int]()
     other = Recorder()
-    place = WorkerHarness(url, threads=2).on("escrow.release", other, actor_name="settle_claims")
+    harness = WorkerHarness(url, threads=2).on("escrow.release", other, actor_name="settle_claims")
     send(url, "holdfast.deliver", "escrow.release", b"first", type="release_hold")
     hang = Recorder(_hanging_first(sizes, entered, leave))
-    with place.on("escrow.release", hang, actor_name="release_hold"):
+    with harness.on("escrow.release", hang, actor_name="release_hold"):
         assert entered.wait(20)
         send(url, "holdfast.deliver", "escrow.release", b"other", type="settle_claims")
         send(url, "holdfast.deliver", "escrow.release", b"later", type="release_hold")
@@ -159,13 +159,13 @@ def test_messages_of_another_kind_do_not_wait_for_a_batch_to_grow(
         wait_until(lambda: sizes == [1, 1])
 
 
-def test_a_batch_that_takes_long_does_not_keep_the_others_waiting(url: str) -> None:
+def test_slow_batch_does_not_delay_later_messages(url: str) -> None:
     entered = threading.Event()
     leave = threading.Event()
     sizes = list[int]()
     send_commands(url, b"first")
-    place = WorkerHarness(url, threads=2, batch_bound=40, prefetch_batches=4)
-    with place.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
+    harness = WorkerHarness(url, threads=2, batch_bound=40, prefetch_batches=4)
+    with harness.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
         assert entered.wait(20)
         for count in (2, 3):
             send_commands(url, b"later")
@@ -174,7 +174,7 @@ def test_a_batch_that_takes_long_does_not_keep_the_others_waiting(url: str) -> N
     assert sizes == [1, 1, 1]
 
 
-def test_low_priority_queue_has_nothing_buffered_ahead_of_another_queue(url: str) -> None:
+def test_normal_queue_overtakes_the_backlog_of_a_low_priority_queue(url: str) -> None:
     """Releases come by the million; a new order waits for one batch of them at most."""
     may_end = threading.Semaphore(0)
     begun: list[str] = []
@@ -185,14 +185,14 @@ def test_low_priority_queue_has_nothing_buffered_ahead_of_another_queue(url: str
 
     for _ in range(6):
         send(url, "holdfast.deliver", "escrow.release", b"due", type="release_hold")
-    place = WorkerHarness(url, threads=2, batch_bound=1, prefetch_batches=4)
-    place.on("escrow.release", release, actor_name="release_hold", low_priority=True)
-    with place.on("escrow.hold", lambda _: begun.append("hold"), actor_name="hold_funds"):
+    harness = WorkerHarness(url, threads=2, batch_bound=1, prefetch_batches=4)
+    harness.on("escrow.release", release, actor_name="release_hold", low_priority=True)
+    with harness.on("escrow.hold", lambda _: begun.append("hold"), actor_name="hold_funds"):
         wait_until(lambda: len(begun) == 2)
         send_commands(url, b"new")
         # In the line of the workers, behind whatever is there.
-        wait_until(lambda: place.broker._consumers["escrow.hold"].stuck_seconds > 0)
-        wait_until(place.worker.work_queue.qsize)
+        wait_until(lambda: harness.broker._consumers["escrow.hold"].stuck_seconds > 0)
+        wait_until(harness.worker.work_queue.qsize)
         may_end.release()
         wait_until(lambda: len(begun) >= 3)
         for _ in range(5):
@@ -201,12 +201,12 @@ def test_low_priority_queue_has_nothing_buffered_ahead_of_another_queue(url: str
     assert begun[:3] == ["release", "release", "hold"]
 
 
-def test_a_storm_stays_in_its_queue_for_other_processes(url: str) -> None:
+def test_low_priority_backlog_stays_in_the_broker_for_other_processes(url: str) -> None:
     entered = threading.Event()
     leave = threading.Event()
     send_commands(url, *[b"due"] * (SHORT_PREFETCH + 10))
-    place = WorkerHarness(url, threads=1, batch_bound=2048)
-    with place.on(
+    harness = WorkerHarness(url, threads=1, batch_bound=2048)
+    with harness.on(
         "escrow.hold", _hanging_first([], entered, leave), actor_name="hold_funds", low_priority=True
     ):
         assert entered.wait(20)
@@ -216,12 +216,12 @@ def test_a_storm_stays_in_its_queue_for_other_processes(url: str) -> None:
         wait_until(lambda: depth(url, "escrow.hold") == 0)
 
 
-def test_a_queue_that_gathers_keeps_neither_the_first_message_waiting_nor_a_full_batch(url: str) -> None:
+def test_gathering_delays_neither_the_first_message_nor_a_full_batch(url: str) -> None:
     sizes: list[int] = []
-    place = WorkerHarness(url, threads=2, batch_bound=3, prefetch_batches=2)
-    place.broker.gather("escrow.hold", 3_600)
-    with place.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
-        (consumer,) = place.broker._consumers.values()
+    harness = WorkerHarness(url, threads=2, batch_bound=3, prefetch_batches=2)
+    harness.broker.gather("escrow.hold", 3_600)
+    with harness.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
+        (consumer,) = harness.broker._consumers.values()
         send_commands(url, b"1")
         wait_until(lambda: sizes == [1] and consumer.stuck_seconds == 0)
         send_commands(url, b"2")
@@ -231,13 +231,13 @@ def test_a_queue_that_gathers_keeps_neither_the_first_message_waiting_nor_a_full
     assert sizes == [1, 3]
 
 
-def test_a_queue_gathers_only_after_its_first_batches_and_never_a_backlog(url: str) -> None:
+def test_gathering_starts_after_the_first_batches_and_skips_a_backlog(url: str) -> None:
     sizes: list[int] = []
-    place = WorkerHarness(url, threads=2, batch_bound=100)
-    place.broker.limit_prefetch("escrow.hold", 4)
-    place.broker.gather("escrow.hold", 3_600, after=2)
-    with place.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
-        (consumer,) = place.broker._consumers.values()
+    harness = WorkerHarness(url, threads=2, batch_bound=100)
+    harness.broker.limit_prefetch("escrow.hold", 4)
+    harness.broker.gather("escrow.hold", 3_600, after=2)
+    with harness.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
+        (consumer,) = harness.broker._consumers.values()
         for expected in ([1], [1, 1]):
             send_commands(url, b"1")
             wait_until(lambda expected=expected: sizes == expected and consumer.stuck_seconds == 0)
@@ -249,7 +249,7 @@ def test_a_queue_gathers_only_after_its_first_batches_and_never_a_backlog(url: s
 
 
 def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Everybody is busy, much is to come: the broker keeps what is beyond the bound; all is done later."""
+    """While all threads are busy, messages beyond the byte limit wait in the broker. None is lost."""
     monkeypatch.setattr("infra.rabbitmq.consumer.BUFFERED_BYTES", 4 * MIB)
     read = Session.pump
     slow_reads = list[int]()
@@ -265,9 +265,9 @@ def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: 
     sizes = list[int]()
     bodies = [bytes([number]) * MIB for number in range(24)]
     recorder = Recorder(_hanging_first(sizes, entered, leave))
-    place = WorkerHarness(url, threads=1, batch_bound=32, prefetch_batches=2)
-    with place.on("escrow.hold", recorder, actor_name="hold_funds"):
-        (consumer,) = place.broker._consumers.values()
+    harness = WorkerHarness(url, threads=1, batch_bound=32, prefetch_batches=2)
+    with harness.on("escrow.hold", recorder, actor_name="hold_funds"):
+        (consumer,) = harness.broker._consumers.values()
         send_commands(url, *bodies)
         assert entered.wait(20)
         wait_until(lambda: len(slow_reads) >= 3)
@@ -278,8 +278,8 @@ def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: 
     assert depth(url, "escrow.hold") == 0
 
 
-def test_an_unfinished_batch_is_not_taken_along_by_a_later_one(url: str) -> None:
-    """The first batch hangs while later ones finish; the process then dies: the first must come again."""
+def test_unfinished_batch_is_redelivered_although_later_batches_were_acknowledged(url: str) -> None:
+    """The first batch hangs while later ones finish, and then the connection closes."""
     send_commands(url, *NUMBERS)
     lock = threading.Lock()
     hung: list[Delivery] = []
@@ -296,15 +296,15 @@ def test_an_unfinished_batch_is_not_taken_along_by_a_later_one(url: str) -> None
 
     recorder = Recorder(hang_first)
     # A prefetch of 32: RabbitMQ may lose single acknowledgements beyond that many when the channel closes.
-    place = WorkerHarness(url, threads=2, batch_bound=8, prefetch_batches=4)
-    with place.on("escrow.hold", recorder, actor_name="hold_funds"):
+    harness = WorkerHarness(url, threads=2, batch_bound=8, prefetch_batches=4)
+    with harness.on("escrow.hold", recorder, actor_name="hold_funds"):
         wait_until(lambda: len(recorder.done) + len(hung) == 300)
-        consumer = place.broker._consumers["escrow.hold"]
+        consumer = harness.broker._consumers["escrow.hold"]
         session = consumer._session
         wait_until(lambda: consumer._unfinished_batches == 1)
         wait_until(lambda: not (session._finished or session._tracker.waiting))
         # Otherwise the consumer reconnects, and the free thread takes the batch again.
-        place.broker.stop()
+        harness.broker.stop()
         session._call(session._connection.close)
         wait_until(lambda: depth(url, "escrow.hold") == len(hung))
         free.set()

@@ -24,26 +24,26 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
 
 def test_waiting_messages_arrive_once_in_batches_up_to_the_limit(url: str) -> None:
     send_commands(url, *NUMBERS)
-    place = WorkerHarness(url, threads=1, batch_bound=64)
+    harness = WorkerHarness(url, threads=1, batch_bound=64)
     # The first batch lasts until the second is queued: a worker that keeps up may never get a full one.
-    recorder = Recorder(lambda _: recorder.done or wait_until(place.worker.work_queue.qsize))
-    with place.on("escrow.hold", recorder, actor_name="hold_funds"):
+    recorder = Recorder(lambda _: recorder.done or wait_until(harness.worker.work_queue.qsize))
+    with harness.on("escrow.hold", recorder, actor_name="hold_funds"):
         wait_until(lambda: len(recorder.done) >= 300)
     assert sorted(recorder.bodies) == sorted(NUMBERS)
     assert max(len(batch) for batch in recorder.batches) == 64
     assert depth(url, "escrow.hold") == 0, "all acknowledged"
 
 
-def test_a_lone_message_does_not_wait_for_company(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_single_message_does_not_wait_for_a_batch_to_fill(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 600.0)
     recorder = Recorder()
-    with WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds") as place:
-        wait_until(lambda: place.broker.ready)
+    with WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds") as harness:
+        wait_until(lambda: harness.broker.ready)
         send_commands(url, b"1")
         wait_until(lambda: recorder.done)
 
 
-def test_one_bad_message_fails_alone_and_its_neighbours_are_done(url: str) -> None:
+def test_poison_message_is_dead_lettered_and_the_rest_of_its_batch_succeeds(url: str) -> None:
     send_commands(url, *NUMBERS[:50])
     recorder = Recorder(failing_for(b"7", error=Poison))
     with WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds"):
@@ -56,7 +56,7 @@ def test_one_bad_message_fails_alone_and_its_neighbours_are_done(url: str) -> No
     assert depth(url, "escrow.hold") == 0
 
 
-def test_retryable_failure_returns_through_a_delay_lane_and_counts_an_attempt(url: str) -> None:
+def test_retryable_failure_returns_through_a_delay_queue_and_counts_an_attempt(url: str) -> None:
     attempts: list[int] = []
 
     def fail_first(deliveries: Sequence[Delivery]) -> None:
@@ -86,7 +86,7 @@ def test_message_is_dead_lettered_after_the_last_attempt(url: str) -> None:
     assert "x-death" not in dead.headers
 
 
-def test_a_command_that_nobody_knows_is_a_dead_letter_and_stops_nobody(url: str) -> None:
+def test_unknown_command_is_dead_lettered_and_blocks_no_other(url: str) -> None:
     recorder = Recorder()
     with WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds"):
         send_commands(url, b"1", type_="format_disk")
@@ -97,36 +97,34 @@ def test_a_command_that_nobody_knows_is_a_dead_letter_and_stops_nobody(url: str)
     assert recorder.bodies == [b"3"]
 
 
-def test_the_commands_of_one_queue_each_get_their_own_batches(url: str) -> None:
+def test_each_command_type_of_a_queue_gets_its_own_batches(url: str) -> None:
     submits = Recorder()
     checks = Recorder()
     for number in NUMBERS[:40]:
         name = "submit_transfer" if int(number) % 2 else "check_transfer"
         send(url, "holdfast.deliver", "payout.bank", number, type=name)
-    place = WorkerHarness(url)
-    place.on("payout.bank", submits, actor_name="submit_transfer")
-    place.on("payout.bank", checks, actor_name="check_transfer")
-    with place:
+    harness = WorkerHarness(url)
+    harness.on("payout.bank", submits, actor_name="submit_transfer")
+    harness.on("payout.bank", checks, actor_name="check_transfer")
+    with harness:
         wait_until(lambda: len(submits.done) + len(checks.done) == 40)
     assert {delivery.type for delivery in submits.done} == {"submit_transfer"}
     assert {delivery.type for delivery in checks.done} == {"check_transfer"}
 
 
 @pytest.mark.parametrize(("times", "largest"), [(1, 8), (2, 4), (SUSPECT_DELIVERY_COUNT, 1)])
-def test_each_redelivery_halves_the_batch_and_a_suspect_goes_alone(
-    url: str, times: int, largest: int
-) -> None:
-    """One by one, what a killed worker had in hand would keep new orders waiting for minutes."""
+def test_each_redelivery_halves_the_batch_size_down_to_one(url: str, times: int, largest: int) -> None:
+    """Handling all of a killed worker's messages singly would delay new orders for minutes."""
     send_commands(url, *[b"again"] * 32)
     for _ in range(times):
         with amqp(url) as channel:
             for _ in range(32):
                 channel.basic_get("escrow.hold")
         wait_until(lambda: depth(url, "escrow.hold") == 32)
-    place = WorkerHarness(url, threads=1, batch_bound=16)
+    harness = WorkerHarness(url, threads=1, batch_bound=16)
 
     def a_batch_is_in_hand() -> bool:
-        (consumer,) = place.broker._consumers.values()
+        (consumer,) = harness.broker._consumers.values()
         return any(len(waiting.buffered) >= largest for waiting in list(consumer._buffers.values()))
 
     def wait_at_first(_deliveries: Sequence[Delivery]) -> None:
@@ -134,6 +132,6 @@ def test_each_redelivery_halves_the_batch_and_a_suspect_goes_alone(
             wait_until(a_batch_is_in_hand)
 
     recorder = Recorder(wait_at_first)
-    with place.on("escrow.hold", recorder, actor_name="hold_funds"):
+    with harness.on("escrow.hold", recorder, actor_name="hold_funds"):
         wait_until(lambda: len(recorder.done) == 32)
     assert max(map(len, recorder.batches)) == largest

@@ -16,7 +16,7 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
 
 
 @pytest.mark.parametrize("delay_ms", [1000, 1001, 2000, 4000])
-def test_a_delayed_command_is_never_early_and_at_most_a_second_late(url: str, delay_ms: int) -> None:
+def test_delayed_command_arrives_neither_early_nor_much_late(url: str, delay_ms: int) -> None:
     publisher = Publisher(url)
     message = command_message("escrow.release", "release_hold", b"{}", delay_ms=delay_ms)
     began = time.monotonic()
@@ -29,7 +29,7 @@ def test_a_delayed_command_is_never_early_and_at_most_a_second_late(url: str, de
     assert arrived - sent < delay_ms / 1000 + 4  # rounding up, and the load of the machine
 
 
-def test_a_protection_period_waits_in_the_broker_and_comes_through_the_delivery_exchange(url: str) -> None:
+def test_command_delayed_by_a_protection_period_arrives_with_its_attempt_count(url: str) -> None:
     publisher = Publisher(url)
     period_ms = 3 * DAY_SECONDS * 1000
     began = time.monotonic()
@@ -54,8 +54,8 @@ def test_a_protection_period_waits_in_the_broker_and_comes_through_the_delivery_
     assert recorder.done[0].attempt == 1
 
 
-def test_lanes_do_not_jam_when_a_target_queue_is_gone(url: str) -> None:
-    """Without an alternate exchange a hundred such messages keep everybody else's from leaving the lane."""
+def test_delay_queue_does_not_jam_when_a_target_queue_is_missing(url: str) -> None:
+    """Without an alternate exchange, a hundred unroutable messages would block all others in it."""
     publisher = Publisher(url)
     strays = [command_message("no.such.queue", "x", b"{}", delay_ms=1000) for _ in range(300)]
     assert set(publisher.publish(strays)) == {PublishOutcome.CONFIRMED}
@@ -65,8 +65,8 @@ def test_lanes_do_not_jam_when_a_target_queue_is_gone(url: str) -> None:
     wait_until(lambda: depth(url, "orphans") == 300)
 
 
-def test_a_message_that_was_retried_many_times_is_not_taken_for_a_cycle(url: str) -> None:
-    """RabbitMQ drops what expires in the same queue again; a retry is a new message to it."""
+def test_repeated_retries_are_not_dropped_as_a_dead_letter_cycle(url: str) -> None:
+    """RabbitMQ drops a message that expires in the same queue twice, but each retry is a new message."""
     publisher = Publisher(url)
     for attempt in range(3):
         message = command_message("escrow.release", "release_hold", b"{}", delay_ms=1000, attempt=attempt)
@@ -76,10 +76,10 @@ def test_a_message_that_was_retried_many_times_is_not_taken_for_a_cycle(url: str
     publisher.close()
 
 
-def test_nothing_consumes_from_a_lane(url: str) -> None:
+def test_delay_queues_have_no_consumers(url: str) -> None:
     recorder = Recorder()
-    with WorkerHarness(url).on("escrow.release", recorder, actor_name="release_hold") as place:
-        wait_until(lambda: place.broker.ready)
+    with WorkerHarness(url).on("escrow.release", recorder, actor_name="release_hold") as harness:
+        wait_until(lambda: harness.broker.ready)
         with amqp(url) as channel:
             for queue_name in ("delay.rung.1000", f"delay.{3 * DAY_SECONDS * 1000}"):
                 assert channel.queue_declare(queue_name, passive=True).method.consumer_count == 0

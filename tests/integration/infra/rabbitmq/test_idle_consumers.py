@@ -1,4 +1,4 @@
-"""A consumer that holds no message waits long, and everything that concerns it ends the wait."""
+"""An idle consumer blocks for a long time, but wakes for a delivery, a stop, or leaving its queue."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -24,7 +24,7 @@ def idle(url):
         yield harness.broker, consumer, lambda: thread.submit(next, consumer)
 
 
-def test_a_delivery_ends_the_wait_and_a_consumer_that_holds_it_waits_briefly(url, idle):
+def test_delivery_wakes_an_idle_consumer_which_then_polls_briefly(url, idle):
     _, consumer, call = idle
     first = call()
     wait_until(lambda: consumer.connected)
@@ -34,7 +34,7 @@ def test_a_delivery_ends_the_wait_and_a_consumer_that_holds_it_waits_briefly(url
 
 
 @pytest.mark.parametrize("end", [lambda broker: broker.stop(), lambda broker: broker.leave([QUEUE])])
-def test_stopping_and_leaving_end_the_wait(idle, end):
+def test_stopping_or_leaving_the_queue_wakes_an_idle_consumer(idle, end):
     broker, consumer, call = idle
     waiting = call()
     wait_until(lambda: consumer.connected)

@@ -78,7 +78,7 @@ def test_published_message_is_retained_unchanged_and_queued_once(url: str) -> No
     assert (first.headers, first.message_id) == ({"webhook-id": "w"}, "m")
 
 
-def test_the_stream_is_read_from_any_place_up_to_any_other(url: str) -> None:
+def test_stream_is_read_between_offsets_within_count_and_byte_limits(url: str) -> None:
     publish(url, "order.paid", *[b"%d" % number for number in range(300)])
     stream = reader(url)
     assert stream.find_end() == 300
@@ -89,7 +89,7 @@ def test_the_stream_is_read_from_any_place_up_to_any_other(url: str) -> None:
     assert len(stream.read(0, end=300, most=300, most_bytes=1)) == 1
 
 
-def test_the_stream_is_read_from_a_moment_on(url: str) -> None:
+def test_first_offset_is_found_by_timestamp(url: str) -> None:
     publish(url, "order.paid", b"before")
     stream = reader(url)
     # RabbitMQ knows whole seconds, and the time of a chunk is its first message's.
@@ -100,17 +100,17 @@ def test_the_stream_is_read_from_a_moment_on(url: str) -> None:
     assert stream.find_first(moment - timedelta(days=1)) == 0
 
 
-def test_a_stream_that_does_not_deliver_is_not_taken_for_one_that_has_ended(
+def test_silent_stream_raises_an_error_instead_of_ending_the_read(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A slow one was: what was in it was skipped, and a replay that had heard half of it was finished."""
+    """Otherwise a replay from a slow stream would skip the remaining messages and count as complete."""
     publish(url, "order.paid", b"one")
     monkeypatch.setattr(kept_inbound, "_ANSWER_SECONDS", 0.2)
     with pytest.raises(StreamSilent):
         reader(url).read(7, end=8, most=1, most_bytes=1)
 
 
-def test_an_end_that_was_looked_for_is_no_message(url: str) -> None:
+def test_end_markers_are_not_returned_as_messages(url: str) -> None:
     stream = reader(url)
     ends = [stream.find_end(), stream.find_end()]
     publish(url, "order.paid", b"{}")
@@ -119,8 +119,8 @@ def test_an_end_that_was_looked_for_is_no_message(url: str) -> None:
     assert bodies_of(url) == [b"{}"]
 
 
-def test_an_end_is_found_though_messages_go_on_coming(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reading began behind the fence, and went on for as long as anything came: a replay never began."""
+def test_stream_end_is_found_while_messages_keep_arriving(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reading must begin at the end marker. Behind it, the search would last as long as messages arrive."""
     write_fence = kept_inbound._write_fence
 
     def followed_by_others(channel: Any) -> str:
@@ -133,19 +133,19 @@ def test_an_end_is_found_though_messages_go_on_coming(url: str, monkeypatch: pyt
     assert reader(url).find_end() >= 1
 
 
-def test_an_empty_stream_has_no_beginning_and_no_end(url: str) -> None:
+def test_empty_stream_has_end_zero_and_no_first_offset(url: str) -> None:
     assert reader(url).find_end() == 0
     assert reader(url).find_first() is None
 
 
-def test_a_type_that_nobody_knows_still_goes_to_quarantine_and_is_not_kept(url: str) -> None:
+def test_unknown_event_type_is_quarantined_and_not_retained(url: str) -> None:
     publish(url, "order.unheard_of", b"{}")
     wait_until(lambda: depth(url, "quarantine") == 1, timeout_s=TIMEOUT_SECONDS)
     assert bodies_of(url) == []
 
 
-def test_a_message_whose_work_queue_is_missing_goes_to_quarantine_though_it_is_kept(url: str) -> None:
-    """A binding of the stream must not count as a way to a worker."""
+def test_message_without_its_work_queue_is_both_quarantined_and_retained(url: str) -> None:
+    """The stream's binding must not make the message count as routed."""
     connection = pika.BlockingConnection(pika.URLParameters(url))
     connection.channel().queue_delete("payment.intake")
     connection.close()
@@ -160,8 +160,8 @@ def test_replayed_messages_are_not_stored_again(url: str) -> None:
     assert bodies_of(url) == []
 
 
-def test_an_installation_of_before_gets_the_stream_and_every_message_once(fresh_url: str) -> None:
-    """As 0.1.0 left it: work queues hang on the inbound exchange itself."""
+def test_upgrading_old_bindings_adds_the_stream_without_duplicating_messages(fresh_url: str) -> None:
+    """In the topology of 0.1.0, work queues are bound directly to the inbound exchange."""
     declaring.apply(fresh_url, 1, None)
     connection = pika.BlockingConnection(pika.URLParameters(fresh_url))
     channel = connection.channel()
@@ -181,7 +181,7 @@ def test_an_installation_of_before_gets_the_stream_and_every_message_once(fresh_
     assert bodies_of(fresh_url) == [b"after"]
 
 
-def test_other_bounds_are_declared_beside_the_stream_that_was_there(url: str) -> None:
+def test_new_retention_limits_declare_a_second_stream_and_keep_the_old(url: str) -> None:
     publish(url, "order.paid", b"{}")
     other = KeptInbound(3_600, 16 << 20)
     declaring.apply(url, 1, other)
@@ -198,7 +198,7 @@ def test_an_oversized_body_is_read_truncated(url: str) -> None:
     assert len(large) < 5_000
 
 
-def test_a_header_with_a_timestamp_in_milliseconds_does_not_hide_the_offset(url: str) -> None:
+def test_millisecond_timestamp_header_does_not_hide_the_offset(url: str) -> None:
     class Milliseconds(datetime):
         def utctimetuple(self) -> time.struct_time:
             return time.struct_time((1970, 1, 20_800_000, 0, 0, 0, 0, 1, 0))
@@ -221,7 +221,7 @@ def coverage(url: str, kept: KeptInbound) -> list[float | None]:
 
 
 @pytest.mark.release
-def test_a_young_stream_has_its_age_and_no_shortfall(url: str) -> None:
+def test_new_stream_exports_its_age_and_no_retention_shortfall(url: str) -> None:
     kept = KeptInbound(600, 16 << 20)
     before = time.time()
     declaring.apply(url, 1, kept)
@@ -237,7 +237,7 @@ def test_a_young_stream_has_its_age_and_no_shortfall(url: str) -> None:
 
 
 @pytest.mark.release
-def test_a_stream_that_its_size_cuts_short_has_a_shortfall(url: str) -> None:
+def test_stream_truncated_by_size_exports_a_retention_shortfall(url: str) -> None:
     kept = KeptInbound(600, 1 << 20)
     declaring.apply(url, 1, kept)
     before = time.time()

@@ -19,7 +19,7 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import Cable, amqp, depth
 
 GOOD = command_message("escrow.hold", "hold_funds", b"{}")
 EXCHANGE = "holdfast.test"
-ASTRAY = Outgoing(EXCHANGE, "k", b"{}")
+TO_TEST_EXCHANGE = Outgoing(EXCHANGE, "k", b"{}")
 CONFIRMED = PublishOutcome.CONFIRMED
 MISSING = PublishOutcome.MISSING
 FORBIDDEN = PublishOutcome.FORBIDDEN
@@ -35,7 +35,7 @@ def publisher(url: str) -> Iterator[Publisher]:
 
 @pytest.fixture
 def exchange(url: str) -> Iterator[str]:
-    """A fanout exchange of the test's own into a queue of work."""
+    """A fanout exchange for this test, bound to a work queue."""
     declare(url)
     yield EXCHANGE
     with amqp(url) as channel:
@@ -57,12 +57,15 @@ def recovered_exchanges(logs):
     return [line["exchange"] for line in logs if line["event"] == "exchange_takes_again"]
 
 
-def test_a_missing_exchange_has_an_answer_of_its_own_and_costs_no_connection(
-    publisher: Publisher, url: str
-) -> None:
+def test_missing_exchange_is_reported_without_closing_the_connection(publisher: Publisher, url: str) -> None:
     with capture_logs() as logs:
-        assert publisher.publish([GOOD, ASTRAY, GOOD, ASTRAY]) == [CONFIRMED, MISSING, CONFIRMED, MISSING]
-        assert publisher.publish([ASTRAY, GOOD]) == [MISSING, CONFIRMED]
+        assert publisher.publish([GOOD, TO_TEST_EXCHANGE, GOOD, TO_TEST_EXCHANGE]) == [
+            CONFIRMED,
+            MISSING,
+            CONFIRMED,
+            MISSING,
+        ]
+        assert publisher.publish([TO_TEST_EXCHANGE, GOOD]) == [MISSING, CONFIRMED]
     events = [line["event"] for line in logs]
     assert events.count("publisher_connected") == 1
     assert "publisher_connection_lost" not in events
@@ -75,36 +78,36 @@ def test_a_missing_exchange_has_an_answer_of_its_own_and_costs_no_connection(
 def test_missing_exchange_is_cached_for_some_seconds(url: str) -> None:
     with Cable(url) as cable:
         publisher = Publisher(cable.url)
-        assert publisher.publish([ASTRAY]) == [MISSING]
+        assert publisher.publish([TO_TEST_EXCHANGE]) == [MISSING]
         cable.silent = True
         began = time.monotonic()
-        assert publisher.publish([ASTRAY] * 100, timeout_s=5) == [MISSING] * 100
+        assert publisher.publish([TO_TEST_EXCHANGE] * 100, timeout_s=5) == [MISSING] * 100
         assert time.monotonic() - began < 5
         cable.silent = False
         publisher.close()
 
 
-def test_each_publish_that_was_not_taken_is_counted_by_exchange_and_outcome(publisher: Publisher) -> None:
+def test_failed_publishes_are_counted_by_exchange_and_outcome(publisher: Publisher) -> None:
     def counted(outcome: str) -> float:
         labels = {"exchange": EXCHANGE, "outcome": outcome}
         return REGISTRY.get_sample_value("holdfast_publishes_not_taken_total", labels) or 0.0
 
     before = counted("missing")
-    publisher.publish([ASTRAY, ASTRAY, GOOD])
+    publisher.publish([TO_TEST_EXCHANGE, TO_TEST_EXCHANGE, GOOD])
     assert counted("missing") == before + 2
 
 
-def test_while_an_exchange_is_missing_the_others_messages_arrive_once_and_without_delay(
+def test_missing_exchange_neither_delays_nor_duplicates_other_messages(
     publisher: Publisher, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each publish to it used to end the connection: what was in flight beside it was said again."""
+    """If each publish to it closed the connection, other messages in flight would be published again."""
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.0)
     stop = threading.Event()
     astray: set[PublishOutcome] = set()
 
     def publish_astray() -> None:
         while not stop.wait(0.01):
-            astray.update(publisher.publish([ASTRAY]))
+            astray.update(publisher.publish([TO_TEST_EXCHANGE]))
 
     publishing = threading.Thread(target=publish_astray)
     publishing.start()
@@ -122,18 +125,18 @@ def test_while_an_exchange_is_missing_the_others_messages_arrive_once_and_withou
     assert sorted(waits)[100] < 0.2
 
 
-def test_an_exchange_deleted_under_a_publisher_is_doubtful_once_then_missing_then_there_again(
+def test_deleted_exchange_gives_unknown_then_missing_and_recovers_when_redeclared(
     publisher: Publisher, url: str, exchange: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.3)
-    assert publisher.publish([ASTRAY, ASTRAY, GOOD]) == [CONFIRMED] * 3
+    assert publisher.publish([TO_TEST_EXCHANGE, TO_TEST_EXCHANGE, GOOD]) == [CONFIRMED] * 3
     delete(url)
-    # The channel has carried others before: which message it was closed for is not to be seen.
-    assert publisher.publish([ASTRAY, GOOD, ASTRAY]) == [UNKNOWN, CONFIRMED, UNKNOWN]
-    assert publisher.publish([ASTRAY, GOOD]) == [MISSING, CONFIRMED]
+    # The channel has carried other messages, so it is unknown which one made the broker close it.
+    assert publisher.publish([TO_TEST_EXCHANGE, GOOD, TO_TEST_EXCHANGE]) == [UNKNOWN, CONFIRMED, UNKNOWN]
+    assert publisher.publish([TO_TEST_EXCHANGE, GOOD]) == [MISSING, CONFIRMED]
     with capture_logs() as logs:
         declare(url)
-        wait_until(lambda: publisher.publish([ASTRAY]) == [CONFIRMED])
+        wait_until(lambda: publisher.publish([TO_TEST_EXCHANGE]) == [CONFIRMED])
         # The publisher's thread can log after it has passed on the confirm.
         wait_until(lambda: recovered_exchanges(logs))
     assert recovered_exchanges(logs) == [exchange]
@@ -141,17 +144,17 @@ def test_an_exchange_deleted_under_a_publisher_is_doubtful_once_then_missing_the
     assert depth(url, "escrow.hold") == 3
 
 
-def test_nothing_is_published_to_an_exchange_that_came_back_before_it_is_bound(
+def test_publishing_to_a_redeclared_exchange_waits_for_its_bindings(
     publisher: Publisher, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It would go astray: `topology apply` declares an exchange, and binds it after that."""
+    """`topology apply` declares an exchange and then binds it. A message in between would be unroutable."""
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.0)
-    assert publisher.publish([ASTRAY]) == [MISSING]
+    assert publisher.publish([TO_TEST_EXCHANGE]) == [MISSING]
     outcomes: list[PublishOutcome] = []
 
     def publish_on() -> None:
         while CONFIRMED not in outcomes:
-            outcomes.extend(publisher.publish([ASTRAY]))
+            outcomes.extend(publisher.publish([TO_TEST_EXCHANGE]))
 
     publishing = threading.Thread(target=publish_on)
     publishing.start()
@@ -166,10 +169,10 @@ def test_nothing_is_published_to_an_exchange_that_came_back_before_it_is_bound(
     assert depth(url, "escrow.release") == 1
 
 
-def test_an_answer_on_a_closed_channel_is_never_taken_for_a_message_of_the_next_one(
+def test_confirm_from_a_closed_channel_is_never_credited_to_another_message(
     url: str, exchange: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Delivery tags begin at 1 on every channel: a message is confirmed only if it is in the queue."""
+    """Delivery tags restart at 1 on every channel. Every confirmed message must be in the queue."""
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.0)
     monkeypatch.setattr(exchange_channel, "SETTLE_SECONDS", 0.0)
     publisher = Publisher(url, window=64)
@@ -210,7 +213,7 @@ def test_an_answer_on_a_closed_channel_is_never_taken_for_a_message_of_the_next_
 
 @pytest.fixture
 def silence(test_servers: Any, url: str) -> Iterator[Callable[[], None]]:
-    """Return what makes a quorum queue confirm nothing more, as one without a majority does."""
+    """Return a function that stops a quorum queue from confirming, as if it had lost its majority."""
     name = "silent"
     with amqp(url) as channel:
         channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
@@ -225,17 +228,17 @@ def silence(test_servers: Any, url: str) -> Iterator[Callable[[], None]]:
         channel.queue_delete(name)
 
 
-def test_a_queue_that_never_confirms_takes_no_other_queues_channel_or_window(
+def test_queue_that_never_confirms_does_not_block_publishing_to_others(
     url: str, silence: Callable[[], None]
 ) -> None:
     stuck = Outgoing("", "silent", b"1")
-    lively = Outgoing("", "escrow.hold", b"2")
+    healthy = Outgoing("", "escrow.hold", b"2")
     publisher = Publisher(url, window=4)
-    assert publisher.publish([stuck, lively]) == [CONFIRMED, CONFIRMED]
+    assert publisher.publish([stuck, healthy]) == [CONFIRMED, CONFIRMED]
     silence()
-    assert publisher.publish([stuck, lively], timeout_s=2) == [UNKNOWN, CONFIRMED]
+    assert publisher.publish([stuck, healthy], timeout_s=2) == [UNKNOWN, CONFIRMED]
     assert publisher.publish([stuck] * 10, timeout_s=0.2) == [UNKNOWN] * 10
-    wait_until(lambda: publisher.publish([lively], timeout_s=1.0) == [CONFIRMED])
+    wait_until(lambda: publisher.publish([healthy], timeout_s=1.0) == [CONFIRMED])
     publisher.close()
 
 
@@ -259,7 +262,7 @@ class Rights:
             f' <<"{self._vhost}">>, <<"holdfast.deliver">>, <<"{keys}">>, <<"^$">>, <<"t">>), ok.'
         )
 
-    def forget(self) -> None:
+    def delete_user(self) -> None:
         self._node._evaluate('rabbit_auth_backend_internal:delete_user(<<"limited">>, <<"t">>), ok.')
 
 
@@ -268,20 +271,25 @@ def rights(test_servers: Any, url: str) -> Iterator[Rights]:
     assert isinstance(test_servers.rabbitmq, PrivateRabbitMQ), "needs a broker that this run may add users to"
     rights = Rights(test_servers.rabbitmq, url)
     yield rights
-    rights.forget()
+    rights.delete_user()
 
 
-def test_a_forbidden_exchange_is_a_state_of_its_own_and_goes_on_when_it_is_allowed(
+def test_forbidden_exchange_is_reported_and_recovers_when_permitted(
     rights: Rights, url: str, exchange: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.3)
     rights.may_write("^holdfast[.]deliver$")
     publisher = Publisher(rights.url)
     with capture_logs() as logs:
-        assert publisher.publish([GOOD, ASTRAY, GOOD, ASTRAY]) == [CONFIRMED, FORBIDDEN, CONFIRMED, FORBIDDEN]
-        assert publisher.publish([ASTRAY]) == [FORBIDDEN]
+        assert publisher.publish([GOOD, TO_TEST_EXCHANGE, GOOD, TO_TEST_EXCHANGE]) == [
+            CONFIRMED,
+            FORBIDDEN,
+            CONFIRMED,
+            FORBIDDEN,
+        ]
+        assert publisher.publish([TO_TEST_EXCHANGE]) == [FORBIDDEN]
         rights.may_write("^holdfast[.]")
-        wait_until(lambda: publisher.publish([ASTRAY]) == [CONFIRMED])
+        wait_until(lambda: publisher.publish([TO_TEST_EXCHANGE]) == [CONFIRMED])
         wait_until(lambda: recovered_exchanges(logs))
     publisher.close()
     (emitted,) = [line for line in logs if line["event"] == "exchange_refuses"]
@@ -290,7 +298,7 @@ def test_a_forbidden_exchange_is_a_state_of_its_own_and_goes_on_when_it_is_allow
     assert depth(url, "escrow.hold") == 2
 
 
-def test_one_forbidden_routing_key_stops_no_other_of_its_exchange(
+def test_forbidden_routing_key_does_not_block_other_keys(
     rights: Rights, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.1)

@@ -34,7 +34,7 @@ BODIES = [str(number).encode() for number in range(40)]
 
 
 class Database:
-    """Stands for a database that can be away."""
+    """A fake database that can be unavailable."""
 
     def __init__(self) -> None:
         self.up = threading.Event()
@@ -58,16 +58,16 @@ def test_messages_wait_during_a_database_outage_and_no_attempt_is_counted(url: s
     send_commands(url, *BODIES)
     with WorkerHarness(url, await_recovery=database.await_recovery).on(
         "escrow.hold", recorder, actor_name="hold_funds"
-    ) as place:
-        wait_until(lambda: not place.broker.availability.open)
-        assert not place.broker.ready
+    ) as harness:
+        wait_until(lambda: not harness.broker.availability.open)
+        assert not harness.broker.ready
         asked = database.asked
         send_commands(url, b"late")
         time.sleep(0.5)
         assert database.asked <= asked + 2, "waiting is not spinning"
         database.up.set()
         wait_until(lambda: len(recorder.done) == 41)
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
     assert {delivery.attempt for delivery in recorder.done} == {0}
     assert not any(delivery.redelivered for delivery in recorder.done)
     assert depth(url, "escrow.hold") == 0
@@ -80,8 +80,8 @@ def test_stopping_during_a_database_outage_requeues_everything(url: str) -> None
     send_commands(url, *BODIES)
     with WorkerHarness(url, await_recovery=database.await_recovery).on(
         "escrow.hold", recorder, actor_name="hold_funds"
-    ) as place:
-        wait_until(lambda: not place.broker.availability.open)
+    ) as harness:
+        wait_until(lambda: not harness.broker.availability.open)
         began = time.monotonic()
     assert time.monotonic() - began < 5
     wait_until(lambda: depth(url, "escrow.hold") == 40)
@@ -89,7 +89,7 @@ def test_stopping_during_a_database_outage_requeues_everything(url: str) -> None
     assert depth(url, "escrow.hold.XQ") == 0
 
 
-def test_a_long_outage_hands_messages_back_instead_of_letting_the_broker_close_the_channel(
+def test_long_outage_requeues_messages_before_the_brokers_consumer_timeout(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(consumer_module, "HOLD_SECONDS", 0.3)
@@ -107,7 +107,7 @@ def test_a_long_outage_hands_messages_back_instead_of_letting_the_broker_close_t
     assert depth(url, "escrow.hold") == 0
 
 
-def test_message_that_itself_causes_a_database_outage_is_not_retried_forever(
+def test_message_that_breaks_the_database_session_is_eventually_dead_lettered(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("infra.rabbitmq.batches.FIRST_BACK_OFF_SECONDS", 0.001)
@@ -127,7 +127,7 @@ def test_message_that_itself_causes_a_database_outage_is_not_retried_forever(
 def test_partial_outage_counts_no_attempt_and_blocks_no_other_message(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A right that is missing on one table, for however long: the database takes writes, and not these."""
+    """As when a privilege on one table is missing: the database accepts writes, but not these messages'."""
     monkeypatch.setattr("infra.rabbitmq.batches.FIRST_BACK_OFF_SECONDS", 0.001)
     monkeypatch.setattr("infra.rabbitmq.batches.POSTPONED_SECONDS", 1)
     revoked = threading.Event()
@@ -139,19 +139,21 @@ def test_partial_outage_counts_no_attempt_and_blocks_no_other_message(
 
     recorder = Recorder(refuse_some)
     send_commands(url, *BODIES)
-    with WorkerHarness(url, max_attempts=2).on("escrow.hold", recorder, actor_name="hold_funds") as place:
+    with WorkerHarness(url, max_attempts=2).on("escrow.hold", recorder, actor_name="hold_funds") as harness:
         wait_until(lambda: len(recorder.done) == 37)
         # They come again and again, more often than attempts are counted.
         wait_until(lambda: sum(batch[0].body in BODIES[:3] for batch in recorder.batches) > 20)
-        wait_until(lambda: place.broker.availability.open)
+        wait_until(lambda: harness.broker.availability.open)
         revoked.clear()
         wait_until(lambda: len(recorder.done) == 40)
     assert {delivery.attempt for delivery in recorder.done} == {0}
     assert depth(url, "escrow.hold.XQ") == 0
 
 
-def test_an_outage_of_any_length_blames_no_message(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """More recoveries than a message that breaks sessions gets: each time the database is found away."""
+def test_long_outage_counts_no_attempt_and_dead_letters_nothing(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The outage outlasts the retry limit for a message that breaks sessions, but is confirmed each time."""
     monkeypatch.setattr("infra.rabbitmq.batches.FIRST_BACK_OFF_SECONDS", 0.001)
     monkeypatch.setattr("infra.rabbitmq.batches.MAX_BACK_OFF_SECONDS", 0.001)
     tried: list[int] = []
@@ -171,20 +173,20 @@ def test_an_outage_of_any_length_blames_no_message(url: str, monkeypatch: pytest
     assert depth(url, "escrow.hold.XQ") == 0
 
 
-def test_a_retry_that_the_broker_does_not_take_is_never_acknowledged(url: str) -> None:
+def test_message_is_not_acknowledged_if_its_retry_cannot_be_published(url: str) -> None:
     """Stock Dramatiq logs the failed publish and acknowledges: the message is gone."""
     with Cable(url) as cable:
         recorder = Recorder(lambda _deliveries: (_ for _ in ()).throw(TryLater))
-        place = WorkerHarness(url, publisher_url=cable.url, publish_timeout_s=0.2)
+        harness = WorkerHarness(url, publisher_url=cable.url, publish_timeout_s=0.2)
         cable.unplug()
-        with place.on("escrow.hold", recorder, actor_name="hold_funds"):
+        with harness.on("escrow.hold", recorder, actor_name="hold_funds"):
             send_commands(url, b"precious")
-            wait_until(lambda: not place.broker.availability.open)
+            wait_until(lambda: not harness.broker.availability.open)
         wait_until(lambda: depth(url, "escrow.hold") == 1)
     assert read(url, "escrow.hold").body == b"precious"
 
 
-def test_a_consumer_comes_back_by_itself_after_its_connection_broke(url: str) -> None:
+def test_consumer_reconnects_after_its_connection_breaks(url: str) -> None:
     with Cable(url) as cable:
         recorder = Recorder()
         with WorkerHarness(cable.url).on("escrow.hold", recorder, actor_name="hold_funds"):
@@ -198,12 +200,12 @@ def test_a_consumer_comes_back_by_itself_after_its_connection_broke(url: str) ->
     assert depth(url, "escrow.hold") == 0
 
 
-def test_an_acknowledgement_after_a_reconnect_takes_no_new_message_with_it(url: str) -> None:
+def test_late_ack_after_a_reconnect_does_not_settle_another_delivery(url: str) -> None:
     """
-    On the new channel the old tag is another message.
+    On the new channel, the old tag belongs to another delivery.
 
-    The first message is being worked on when the connection breaks. It comes again, on the new channel,
-    under tag 1 as before; the late acknowledgement of the first must not settle the second.
+    The connection breaks while a message is being handled. It is redelivered on the new channel, again with
+    tag 1. The late ack of the first delivery must not settle the second.
     """
     entered = threading.Event()
     leave = threading.Event()
@@ -218,73 +220,73 @@ def test_an_acknowledgement_after_a_reconnect_takes_no_new_message_with_it(url: 
             raise SystemExit
 
     with Cable(url) as cable:
-        place = WorkerHarness(cable.url, threads=2)
+        harness = WorkerHarness(cable.url, threads=2)
         send_commands(url, b"precious")
-        with place.on("escrow.hold", hang, actor_name="hold_funds"):
+        with harness.on("escrow.hold", hang, actor_name="hold_funds"):
             assert entered.wait(20)
             cable.cut()
             wait_until(lambda: len(seen) == 2)
             leave.set()
-            consumer = place.broker._consumers["escrow.hold"]
+            consumer = harness.broker._consumers["escrow.hold"]
             wait_until(lambda: consumer._unfinished_batches == 0)
         wait_until(lambda: depth(url, "escrow.hold") == 1)
     assert [delivery.redelivered for delivery in seen] == [False, True]
     assert read(url, "escrow.hold").body == b"precious"
 
 
-def test_a_queue_deleted_under_a_running_consumer_is_noticed_and_consumed_again_once_it_is_back(
+def test_consumer_detects_a_deleted_queue_and_resumes_when_it_is_redeclared(
     url: str,
 ) -> None:
     recorder = Recorder()
-    with WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds") as place:
-        wait_until(lambda: place.broker.ready)
+    with WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds") as harness:
+        wait_until(lambda: harness.broker.ready)
         with amqp(url) as channel:
             channel.queue_delete("escrow.hold")
-        wait_until(lambda: not place.broker.ready)
+        wait_until(lambda: not harness.broker.ready)
         declaring.apply(url, 1)
         send_commands(url, b"after")
         wait_until(lambda: recorder.bodies == [b"after"])
 
 
-def test_a_broker_that_came_back_empty_is_named_once_with_its_remedy_and_worked_for_again(
+def test_missing_queue_is_logged_once_and_consumed_again_after_topology_apply(
     fresh_url: str,
 ) -> None:
-    """Declaring what is missing is for the topology: every version of a worker would do it its own way."""
+    """Workers do not declare queues, because each version would declare them differently."""
     declaring.apply(fresh_url, 1)
     recorder = Recorder()
     with (
         capture_logs() as lines,
-        WorkerHarness(fresh_url).on("escrow.hold", recorder, actor_name="hold_funds") as place,
+        WorkerHarness(fresh_url).on("escrow.hold", recorder, actor_name="hold_funds") as harness,
     ):
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
         with amqp(fresh_url) as channel:
             for queue in topology.topology(1).queues:
                 channel.queue_delete(queue.name)
         missing = {"event": "queue_missing", "queue": "escrow.hold", "do": "run `holdfast topology apply`"}
         wait_until(lambda: {**missing, "log_level": "error"} in lines)
-        consumer = place.broker._consumers["escrow.hold"]
+        consumer = harness.broker._consumers["escrow.hold"]
         wait_until(lambda: consumer._failures >= 4)
-        assert not place.broker.ready
+        assert not harness.broker.ready
         declaring.apply(fresh_url, 1)
         send_commands(fresh_url, b"after")
         wait_until(lambda: recorder.bodies == [b"after"])
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
     assert [line["event"] for line in lines].count("queue_missing") == 1, (
         "a line a change, not one an attempt"
     )
 
 
-def test_the_end_of_a_handlers_thread_acknowledges_nothing_and_fails_the_process(url: str) -> None:
+def test_dying_handler_thread_acknowledges_nothing_and_fails_the_process(url: str) -> None:
     def end_the_thread(_deliveries: Sequence[Delivery]) -> None:
         raise SystemExit
 
-    with WorkerHarness(url).on("escrow.hold", end_the_thread, actor_name="hold_funds") as place:
+    with WorkerHarness(url).on("escrow.hold", end_the_thread, actor_name="hold_funds") as harness:
         send_commands(url, b"precious")
-        wait_until(lambda: place.broker.fatal_error)
+        wait_until(lambda: harness.broker.fatal_error)
     wait_until(lambda: depth(url, "escrow.hold") == 1)
 
 
-def test_a_rejection_by_anybody_else_loses_nothing_and_fails_the_process(url: str) -> None:
+def test_rejection_by_middleware_requeues_the_message_and_fails_the_process(url: str) -> None:
     """Middleware may call `fail()`; stock Dramatiq then sends the message to its dead letters, for 7 days."""
 
     class Rejecting(Middleware):
@@ -292,16 +294,16 @@ def test_a_rejection_by_anybody_else_loses_nothing_and_fails_the_process(url: st
             message.fail()
 
     recorder = Recorder()
-    place = WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds")
-    place.broker.add_middleware(Rejecting())
-    with place:
+    harness = WorkerHarness(url).on("escrow.hold", recorder, actor_name="hold_funds")
+    harness.broker.add_middleware(Rejecting())
+    with harness:
         send_commands(url, b"precious")
-        wait_until(lambda: place.broker.fatal_error)
+        wait_until(lambda: harness.broker.fatal_error)
     wait_until(lambda: depth(url, "escrow.hold") == 1)
 
 
 def _die_while_holding(url: str, messages: int) -> None:
-    """What a killed worker does to what it had prefetched: each message was delivered once more."""
+    """Receive messages and disconnect as a killed worker does, which raises their delivery counts."""
     connection = pika.BlockingConnection(pika.URLParameters(url))
     channel = connection.channel()
     channel.basic_qos(prefetch_count=messages)
@@ -312,8 +314,8 @@ def _die_while_holding(url: str, messages: int) -> None:
     connection.close()
 
 
-def test_innocent_messages_are_not_prefetched_beside_one_that_kills_its_workers(url: str) -> None:
-    """The broker counts every redelivery; a worker that dies with 512 messages in hand counts against all."""
+def test_often_redelivered_messages_are_prefetched_one_at_a_time(url: str) -> None:
+    """The broker counts every redelivery, so a worker that dies with 512 messages raises all their counts."""
     send_commands(url, *BODIES)
     for _ in range(session_module.SUSPECT_DELIVERY_COUNT):
         _die_while_holding(url, 40)
@@ -336,10 +338,10 @@ def test_innocent_messages_are_not_prefetched_beside_one_that_kills_its_workers(
         wait_until(lambda: len(recorder.done) == 60)
 
 
-def test_a_session_that_the_broker_does_not_let_go_of_leaves_nothing_behind(
+def test_close_that_times_out_cuts_the_socket_and_frees_its_messages(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A connection that is closed and not cut would keep what was delivered there from everybody else."""
+    """A connection that stays half closed would keep its deliveries from all other consumers."""
     monkeypatch.setattr(session_module, "_CLOSE_SECONDS", 0.05)
     send_commands(url, *BODIES)
     session = session_module.Session(url, "escrow.hold", prefetch=10)
@@ -371,10 +373,10 @@ def test_a_session_holds_messages_only_while_it_can_store_its_lease(url, monkeyp
     wait_until(lambda: depth(url, "escrow.hold") == len(BODIES))
 
 
-def test_message_that_kills_every_worker_is_dead_lettered_and_others_proceed(
+def test_message_that_kills_every_worker_is_dead_lettered_alone(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With stock settings it goes round for ever (RabbitMQ 3) or takes its neighbours along (RabbitMQ 4)."""
+    """With stock settings it loops for ever (RabbitMQ 3), or is dropped with its neighbours (RabbitMQ 4)."""
     limit = session_module.SUSPECT_DELIVERY_COUNT + 5
     arguments = {**topology.work_queue_arguments("escrow.hold"), "x-delivery-limit": limit}
     with amqp(url) as channel:

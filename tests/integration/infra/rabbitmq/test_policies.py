@@ -34,7 +34,7 @@ def broker_with_shop(make_vhost: Callable[[], str]) -> str:
 
 @pytest.fixture
 def set_policy(broker_with_shop: str, management_url: str) -> Iterator[SetPolicy]:
-    """Return what sets a policy as an operator does; all are taken away after the test."""
+    """Return a function that sets a policy. All policies are removed after the test."""
     vhost = quote(urlsplit(broker_with_shop).path[1:], safe="")
 
     @contextmanager
@@ -69,7 +69,7 @@ def set_policy(broker_with_shop: str, management_url: str) -> Iterator[SetPolicy
 
 
 @pytest.fixture
-def named(broker_with_shop: str, management_url: str) -> Callable[[], dict[str, str]]:
+def policy_findings(broker_with_shop: str, management_url: str) -> Callable[[], dict[str, str]]:
     def findings() -> dict[str, str]:
         found: tuple[Finding, ...] = verify_broker(broker_with_shop, management_url, DAY_SECONDS).findings
         assert {finding.drift for finding in found} <= {Drift.POLICY}, found
@@ -97,12 +97,15 @@ def named(broker_with_shop: str, management_url: str) -> Callable[[], dict[str, 
     ],
     ids=str,
 )
-def test_each_policy_that_can_lose_drop_expire_or_divert_is_named_on_its_queue(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]], name: str, definition: dict[str, Any]
+def test_policy_that_can_lose_or_divert_messages_is_reported(
+    set_policy: SetPolicy,
+    policy_findings: Callable[[], dict[str, str]],
+    name: str,
+    definition: dict[str, Any],
 ) -> None:
     set_policy(f"^{name}$", definition)
-    detail = named()[name]
-    assert set(named()) == {name}
+    detail = policy_findings()[name]
+    assert set(policy_findings()) == {name}
     assert detail.startswith("policy tidy sets ")
     assert all(key in detail for key in definition)
 
@@ -110,28 +113,28 @@ def test_each_policy_that_can_lose_drop_expire_or_divert_is_named_on_its_queue(
 @pytest.mark.parametrize(
     "definition", [{"delivery-limit": 5}, {"message-ttl": 60_000_000}, {"expires": 60_000_000}], ids=min
 )
-def test_an_operator_policy_is_named_like_any_other(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]], definition: dict[str, int]
+def test_harmful_operator_policy_is_reported(
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]], definition: dict[str, int]
 ) -> None:
     set_policy("^events[.]acme$", definition, kind="operator-policies", name="guard")
-    assert named()["events.acme"].startswith(f"operator policy guard sets {min(definition)} ")
+    assert policy_findings()["events.acme"].startswith(f"operator policy guard sets {min(definition)} ")
 
 
-def test_of_two_limits_the_lower_is_named_whoever_set_it(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]]
+def test_lower_delivery_limit_of_policy_and_operator_policy_is_reported(
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]]
 ) -> None:
     set_policy("^events[.]acme$", {"delivery-limit": 50})
     set_policy("^events[.]acme$", {"delivery-limit": 5}, kind="operator-policies", name="guard")
-    assert "operator policy guard sets delivery-limit to 5" in named()["events.acme"]
+    assert "operator policy guard sets delivery-limit to 5" in policy_findings()["events.acme"]
 
 
 @pytest.mark.parametrize("name", ["holdfast.events", "holdfast.dead_letters", "holdfast.orphans"])
-def test_an_alternate_exchange_by_policy_is_named_on_each_exchange_without_one_of_its_own(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]], name: str
+def test_alternate_exchange_policy_is_reported_where_it_takes_effect(
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]], name: str
 ) -> None:
     set_policy(f"^{name}$", {"alternate-exchange": "amq.fanout"}, applies_to="exchanges")
-    assert "alternate-exchange to amq.fanout" in named()[name]
-    assert "count as published" in named()[name]
+    assert "alternate-exchange to amq.fanout" in policy_findings()[name]
+    assert "count as published" in policy_findings()[name]
 
 
 @pytest.mark.parametrize(
@@ -147,35 +150,35 @@ def test_an_alternate_exchange_by_policy_is_named_on_each_exchange_without_one_o
         ("^delay[.]rung[.]1000$", {"message-ttl": 60_000_000}, "queues"),
         # These keep or place messages elsewhere on the same broker.
         (".*", {"max-in-memory-length": 10}, "queues"),
-        # Not a kind of what this is about.
+        # Keys that do not apply to this kind of object.
         ("^escrow[.]hold$", {"alternate-exchange": "amq.fanout"}, "exchanges"),
         ("^holdfast[.]events$", {"delivery-limit": 1}, "queues"),
     ],
     ids=str,
 )
-def test_a_policy_without_effect_on_what_is_kept_is_not_named(
+def test_harmless_policy_is_not_reported(
     set_policy: SetPolicy,
-    named: Callable[[], dict[str, str]],
+    policy_findings: Callable[[], dict[str, str]],
     pattern: str,
     definition: dict[str, Any],
     applies_to: str,
 ) -> None:
     set_policy(pattern, definition, applies_to=applies_to)
-    assert named() == {}
+    assert policy_findings() == {}
 
 
-def test_a_policy_of_lower_priority_is_not_in_effect_and_not_named(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]]
+def test_policy_overridden_by_a_higher_priority_is_not_reported(
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]]
 ) -> None:
     set_policy("^events[.]acme$", {"delivery-limit": 5}, name="weak", priority=1)
     set_policy("^events[.]", {"max-in-memory-length": 10}, name="strong", priority=2)
-    assert named() == {}
+    assert policy_findings() == {}
 
 
 def test_reported_policy_really_drops_repeatedly_requeued_messages(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]], broker_with_shop: str
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]], broker_with_shop: str
 ) -> None:
-    """The broker applies the lower of the queue's own limit and the policy's: this is why it is named."""
+    """The broker applies the lower of the queue's and the policy's limit, which is why it is reported."""
     set_policy("^events[.]acme$", {"delivery-limit": 2})
     send(broker_with_shop, "holdfast.events", "acme.order.funded", b"precious")
     with amqp(broker_with_shop) as channel:
@@ -188,23 +191,23 @@ def test_reported_policy_really_drops_repeatedly_requeued_messages(
             return method is None and depth(broker_with_shop, "events.acme") == 0
 
         wait_until(is_gone)
-    assert "events.acme" in named()
+    assert "events.acme" in policy_findings()
 
 
-def test_a_policys_overflow_really_wins_over_the_queues_argument(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]], broker_with_shop: str
+def test_policy_overflow_setting_overrides_the_queues_argument(
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]], broker_with_shop: str
 ) -> None:
     set_policy("^events[.]acme$", {"overflow": "drop-head", "max-length": 1})
-    assert "overflow to drop-head" in named()["events.acme"]
-    assert "max-length to 1" in named()["events.acme"]
+    assert "overflow to drop-head" in policy_findings()["events.acme"]
+    assert "max-length to 1" in policy_findings()["events.acme"]
     send(broker_with_shop, "holdfast.events", "acme.order.funded", b"dropped", b"also dropped", b"newest")
     assert read(broker_with_shop, "events.acme").body == b"newest"
 
 
-def test_an_exchanges_own_alternate_really_wins_over_a_policys(
-    set_policy: SetPolicy, named: Callable[[], dict[str, str]], broker_with_shop: str
+def test_exchanges_own_alternate_exchange_overrides_a_policy(
+    set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]], broker_with_shop: str
 ) -> None:
     set_policy("^holdfast[.]inbound$", {"alternate-exchange": "amq.fanout"}, applies_to="exchanges")
     send(broker_with_shop, "holdfast.inbound", "no.such.type", b"stray")
     assert read(broker_with_shop, "quarantine").body == b"stray"
-    assert named() == {}
+    assert policy_findings() == {}

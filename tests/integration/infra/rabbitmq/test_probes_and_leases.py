@@ -35,13 +35,13 @@ def send_probes(url, consumers, count=1):
 
 
 @pytest.fixture
-def hurried(monkeypatch):
+def fast_renewal(monkeypatch):
     for module in (leases, session_module):
         monkeypatch.setattr(module, "RENEW_SECONDS", 0.1)
     monkeypatch.setattr(leases, "_RETRY_SECONDS", 0)
 
 
-def test_a_delivery_in_flight_while_the_subscription_is_widened_does_not_silence_the_consumer(url):
+def test_consumer_keeps_reporting_probes_after_widening_with_a_delivery_in_flight(url):
     """A killed node's probes return to the queue, where the reconnecting consumers find them."""
     send_probes(url, consumers=1, count=5)
     with amqp(url) as channel:
@@ -59,7 +59,7 @@ def test_a_delivery_in_flight_while_the_subscription_is_widened_does_not_silence
         wait_until(lambda: session.pump(0.05) or reports[-1].probe.consumers == 2)
 
 
-def test_a_probe_behind_a_backlog_does_not_overtake_messages_of_any_priority(url):
+def test_backlog_probe_does_not_overtake_messages_of_any_priority(url):
     priorities = [0, 9, None, 4, 0, 5, 9, 9, 1]
     for priority in priorities:
         send_commands(url, b"earlier", priority=priority)
@@ -69,7 +69,7 @@ def test_a_probe_behind_a_backlog_does_not_overtake_messages_of_any_priority(url
     assert types == ["hold_funds"] * len(priorities) + ["probe"]
 
 
-@pytest.mark.usefixtures("hurried")
+@pytest.mark.usefixtures("fast_renewal")
 def test_an_idle_consumer_renews_its_lease_only_after_a_round_trip(url, monkeypatch):
     stored = []
     lease = leases.ConsumerLease(lambda _id: stored.append(time.monotonic()) or True)
@@ -83,8 +83,8 @@ def test_an_idle_consumer_renews_its_lease_only_after_a_round_trip(url, monkeypa
         assert len([at for at in stored if at > session._asked_at]) <= 1
 
 
-@pytest.mark.usefixtures("hurried")
-def test_a_consumer_that_holds_a_message_keeps_its_lease_and_takes_no_more_by_polling(url):
+@pytest.mark.usefixtures("fast_renewal")
+def test_busy_consumer_renews_its_lease_without_taking_more_messages(url):
     send_commands(url, b"first", b"second")
     stored = []
     lease = leases.ConsumerLease(lambda id_: stored.append(id_) or True)
@@ -121,7 +121,7 @@ def consumer_that_lost_the_leader(url, stored, **options):
         yield consumer
 
 
-def test_a_consumer_that_lost_the_leader_takes_no_lease_until_its_own_connection_reaches_it(
+def test_consumer_takes_no_lease_until_its_own_connection_reaches_the_leader(
     url, fresh_url, test_servers, monkeypatch
 ):
     stored = []
@@ -137,13 +137,13 @@ def test_a_consumer_that_lost_the_leader_takes_no_lease_until_its_own_connection
         assert stored
 
 
-def test_a_consumer_that_lost_the_leader_returns_during_a_resource_alarm(url, test_servers):
+def test_consumer_that_lost_the_leader_reconnects_during_a_memory_alarm(url, test_servers):
     send_commands(url, b"waiting")
     with memory_alarm(test_servers.rabbitmq), consumer_that_lost_the_leader(url, []) as consumer:
         wait_until(lambda: next(consumer) is not None)
 
 
-def test_a_close_that_the_leader_has_not_seen_does_not_end_the_lease(url, test_servers, monkeypatch):
+def test_close_unseen_by_the_queue_leader_does_not_end_the_lease(url, test_servers, monkeypatch):
     send_commands(url, b"held", b"waiting")
     ended = []
     lease = leases.ConsumerLease(lambda _id: True, shorten=ended.append)
@@ -161,7 +161,7 @@ def test_a_close_that_the_leader_has_not_seen_does_not_end_the_lease(url, test_s
     assert ended == []
 
 
-def test_the_last_consumer_leaves_a_drained_queue_empty(url):
+def test_closing_the_last_consumer_leaves_no_probe_in_the_queue(url):
     Session(url, QUEUE, 1, lease=leases.ConsumerLease(lambda _id: True)).close()
     assert depth(url, QUEUE) == 0
 

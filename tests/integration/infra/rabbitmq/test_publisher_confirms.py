@@ -22,7 +22,7 @@ GOOD = command_message("escrow.hold", "hold_funds", b"{}")
 LOST = Outgoing("", "no.such.queue", b"{}")
 
 
-def test_each_message_gets_its_own_answer_in_order(url: str) -> None:
+def test_each_message_gets_its_own_outcome_in_order(url: str) -> None:
     publisher = Publisher(url)
     outcomes = publisher.publish([GOOD, LOST, GOOD, LOST, LOST, GOOD])
     publisher.close()
@@ -32,7 +32,7 @@ def test_each_message_gets_its_own_answer_in_order(url: str) -> None:
     assert depth(url, "escrow.hold") == 3
 
 
-def test_a_full_queue_refuses_and_the_others_are_not_harmed(url: str) -> None:
+def test_full_queue_refuses_a_publish_without_affecting_other_queues(url: str) -> None:
     with amqp(url) as channel:
         channel.queue_declare(
             "events.full",
@@ -57,7 +57,7 @@ def test_many_more_messages_than_the_window_are_all_confirmed(url: str) -> None:
     assert depth(url, "escrow.hold") == 1000
 
 
-def test_many_threads_publish_at_once(url: str) -> None:
+def test_concurrent_publishes_from_many_threads_are_all_confirmed(url: str) -> None:
     publisher = Publisher(url)
     outcomes: list[PublishOutcome] = []
     threads = [
@@ -80,7 +80,7 @@ def test_unencodable_message_is_an_error_and_is_not_retried(url: str) -> None:
     publisher.close()
 
 
-def test_unavailable_broker_costs_no_more_than_the_timeout(url: str) -> None:
+def test_publish_to_an_unavailable_broker_returns_unknown_at_the_timeout(url: str) -> None:
     with Cable(url) as cable:
         cable.unplug()
         publisher = Publisher(cable.url)
@@ -93,7 +93,7 @@ def test_unavailable_broker_costs_no_more_than_the_timeout(url: str) -> None:
     assert depth(url, "escrow.hold") == 1, "what its caller gave up before it was sent is not sent later"
 
 
-def test_a_broker_that_falls_silent_costs_no_more_than_the_time_out(url: str) -> None:
+def test_publish_to_a_silent_broker_returns_unknown_at_the_timeout(url: str) -> None:
     with Cable(url) as cable:
         publisher = Publisher(cable.url)
         assert publisher.publish([GOOD]) == [PublishOutcome.CONFIRMED]
@@ -106,7 +106,7 @@ def test_a_broker_that_falls_silent_costs_no_more_than_the_time_out(url: str) ->
         publisher.close()
 
 
-def test_a_connection_cut_in_flight_leaves_every_message_with_an_honest_answer(url: str) -> None:
+def test_after_a_cut_connection_each_message_is_confirmed_or_unknown(url: str) -> None:
     with Cable(url) as cable:
         publisher = Publisher(cable.url, window=64)
         outcomes: list[PublishOutcome] = []
@@ -137,7 +137,7 @@ def test_a_memory_alarm_does_not_hang_a_publish(url: str, test_servers: Any) -> 
     publisher.close()
 
 
-def test_messages_are_persistent_and_carry_what_they_were_given(url: str) -> None:
+def test_published_command_keeps_its_body_type_and_attempt(url: str) -> None:
     publisher = Publisher(url)
     publisher.publish([command_message("escrow.hold", "hold_funds", b'{"a":1}', attempt=2)])
     publisher.close()
@@ -146,7 +146,7 @@ def test_messages_are_persistent_and_carry_what_they_were_given(url: str) -> Non
     assert message.headers["holdfast-attempt"] == 2
 
 
-def test_publishing_after_close_is_a_mistake_that_shows(url: str) -> None:
+def test_publishing_after_close_raises_an_error(url: str) -> None:
     publisher = Publisher(url)
     publisher.close()
     publisher.close()

@@ -1,4 +1,4 @@
-"""A consumer names a missing permission, and leaves a slow queue's backlog to other processes."""
+"""A consumer reports a missing permission, and leaves a slow queue's backlog to other processes."""
 
 import secrets
 import threading
@@ -16,23 +16,23 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
 )
 
 
-def test_a_refused_queue_is_one_error_with_user_and_queue_until_the_permission_is_back(url, test_servers):
+def test_refused_queue_access_is_logged_once_and_recovers_when_permitted(url, test_servers):
     user = replace(worker_user("escrow"), name=f"escrow-{secrets.token_hex(4)}")
     vhost = url.rpartition("/")[2]
     passwords = {user.name: secrets.token_hex(12)}
     test_servers.rabbitmq.load(user_definitions([replace(user, read=NOTHING)], vhost, passwords))
     own_url = test_servers.rabbitmq.url_of(user.name, passwords[user.name], vhost)
-    with capture_logs() as lines, WorkerHarness(own_url).on("escrow.hold", Recorder()) as place:
-        wait_until(lambda: place.broker._consumers["escrow.hold"]._failures >= 3)
+    with capture_logs() as lines, WorkerHarness(own_url).on("escrow.hold", Recorder()) as harness:
+        wait_until(lambda: harness.broker._consumers["escrow.hold"]._failures >= 3)
         problems = [line for line in lines if line["log_level"] in {"warning", "error"}]
         assert [(line["event"], line["log_level"], line["user"], line["queue"]) for line in problems] == [
             ("queue_access_refused", "error", user.name, "escrow.hold")
         ]
         test_servers.rabbitmq.load(user_definitions([user], vhost, passwords))
-        wait_until(lambda: place.broker.ready)
+        wait_until(lambda: harness.broker.ready)
 
 
-def test_a_limited_queue_keeps_its_backlog_for_a_second_process(url):
+def test_prefetch_limit_leaves_the_backlog_to_a_second_process(url):
     is_busy = threading.Event()
     may_finish = threading.Event()
     second = Recorder()

@@ -36,7 +36,7 @@ def refused(gate, user):
     return {name for name in tried if not tries(gate.url(user), writes("holdfast.inbound", name))}
 
 
-def test_the_old_password_publishes_the_new_types_after_a_renewal(gate, admin):
+def test_renewed_user_publishes_new_types_with_its_old_password(gate, admin):
     gate.admit(user := user_with("acme", OLD_TYPES))
     assert refused(gate, user) > {"seller.verification_changed"}
     assert admin.read().outdated_senders == (gate.name(user),)
@@ -46,7 +46,7 @@ def test_the_old_password_publishes_the_new_types_after_a_renewal(gate, admin):
     assert admin.find_sender_warnings() == []
 
 
-def test_permissions_that_are_printed_without_a_password_keep_the_old_one(gate, capsys):
+def test_importing_printed_permissions_keeps_the_users_password(gate, capsys):
     gate.admit(user := user_with("acme", OLD_TYPES))
     command = f"shop broker-user acme --scope orders --scope sellers --vhost {gate.vhost}"
     assert cli.main(command.split()) == 0
@@ -58,7 +58,7 @@ def test_permissions_that_are_printed_without_a_password_keep_the_old_one(gate, 
     assert refused(gate, user) == {"seller.verification_changed"}
 
 
-def test_a_renewal_returns_nothing_that_was_withdrawn(gate, admin, test_servers):
+def test_renewal_does_not_restore_revoked_permissions(gate, admin, test_servers):
     def request(method, path, user, body=None):
         url = f"{test_servers.rabbitmq.management_url}/api/{path}/{quote(gate.name(user))}"
         httpx.request(method, url, json=body, timeout=30, trust_env=False).raise_for_status()

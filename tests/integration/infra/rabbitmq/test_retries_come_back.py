@@ -1,7 +1,7 @@
 """
 Every retry delay works for every consumed queue, on a real broker.
 
-The lanes of this vhost wait a fiftieth of their time; exchanges, names and bindings are the real ones.
+This vhost's delay queues run 50 times faster. Exchanges, names and bindings are the real ones.
 """
 
 import time
@@ -63,8 +63,8 @@ def publish(fast_url: str) -> Iterator[Callable[[Iterable[Outgoing]], None]]:
         yield publish_all
 
 
-def _come_to(url: str, queue: str, count: int) -> list[Delivery]:
-    """Read so many deliveries as a worker reads them."""
+def _receive(url: str, queue: str, count: int) -> list[Delivery]:
+    """Read `count` deliveries as a worker does."""
     arrived: list[Delivery] = []
     deadline = time.monotonic() + TIMEOUT_SECONDS
     with closing(Session(url, queue, 1_000)) as session:
@@ -80,13 +80,13 @@ def _come_to(url: str, queue: str, count: int) -> list[Delivery]:
 
 
 def _without_headers_of_the_broker(delivery: Delivery) -> Delivery:
-    """Its notes of the lanes: `x-death` and the like."""
+    """Drop `x-death` and the other headers that the broker adds in delay queues."""
     headers = {name: value for name, value in delivery.headers.items() if not name.startswith("x-")}
     return structs.replace(delivery, headers=headers)
 
 
 def _first_delivery(queue: str, number: int) -> Delivery:
-    """What comes to a queue for the first time, told from all others by its body."""
+    """Return a first delivery to a queue, with a unique body."""
     types = topology.WORK_QUEUES.get(queue)
     exchange = topology.DELIVER_EXCHANGE
     routing_key = queue
@@ -114,10 +114,10 @@ def _first_delivery(queue: str, number: int) -> Delivery:
     )
 
 
-def test_every_delay_brings_a_message_of_every_queue_back_as_it_was(
+def test_retried_message_returns_unchanged_for_every_delay_and_queue(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None]
 ) -> None:
-    """With a delay of 3, 6 or 9 s an order came back with the ladder's key and was quarantined for it."""
+    """After 3, 6 or 9 s a message arrives with the ladder's routing key, which must not quarantine it."""
     queues = [*topology.WORK_QUEUES, *topology.RECORDED_QUEUES]
     sent = {queue: [_first_delivery(queue, seconds) for seconds in SECONDS] for queue in queues}
     publish(
@@ -126,17 +126,17 @@ def test_every_delay_brings_a_message_of_every_queue_back_as_it_was(
         for seconds, delivery in zip(SECONDS, deliveries, strict=True)
     )
     for queue, deliveries in sent.items():
-        arrived = {delivery.body: delivery for delivery in _come_to(fast_url, queue, len(SECONDS))}
+        arrived = {delivery.body: delivery for delivery in _receive(fast_url, queue, len(SECONDS))}
         for first in deliveries:
             assert arrived[first.body] == structs.replace(first, attempt=first.attempt + 1)
 
 
-def _quarantined(transactions: Transactions, url: str, count: int) -> None:
-    record(transactions, _come_to(url, topology.QUARANTINE_QUEUE, count))
+def _record_quarantined(transactions: Transactions, url: str, count: int) -> None:
+    record(transactions, _receive(url, topology.QUARANTINE_QUEUE, count))
 
 
-def _replayed(engine: Engine) -> list[Outgoing]:
-    """What `holdfast quarantine replay` publishes for all that is open."""
+def _replay_messages(engine: Engine) -> list[Outgoing]:
+    """Return the messages that `holdfast quarantine replay` would publish for all open records."""
     with engine.begin() as connection:
         messages: list[Outgoing] = []
         after: UUID | None = None
@@ -147,16 +147,16 @@ def _replayed(engine: Engine) -> list[Outgoing]:
     return messages
 
 
-def _are_as_first(sent: Sequence[Delivery], url: str) -> None:
+def _assert_arrive_unchanged(sent: Sequence[Delivery], url: str) -> None:
     for queue in EVENT_QUEUES:
         own = [delivery for delivery in sent if delivery.queue_name == queue]
-        arrived = {delivery.body: delivery for delivery in _come_to(url, queue, len(own))}
+        arrived = {delivery.body: delivery for delivery in _receive(url, queue, len(own))}
         for first in own:
             assert arrived[first.body] == structs.replace(first, attempt=0)
 
 
 @pytest.mark.release
-def test_what_is_quarantined_after_any_delay_is_replayable(
+def test_message_quarantined_after_any_retry_delay_can_be_replayed(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None], engine: Engine
 ) -> None:
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
@@ -168,18 +168,18 @@ def test_what_is_quarantined_after_any_delay_is_replayable(
     for queue in EVENT_QUEUES:
         publish(
             quarantine_message(delivery, "bad_signature", "a test")
-            for delivery in _come_to(fast_url, queue, len(SECONDS))
+            for delivery in _receive(fast_url, queue, len(SECONDS))
         )
-    _quarantined(transactions, fast_url, len(sent))
-    publish(_replayed(engine))
-    _are_as_first(sent, fast_url)
+    _record_quarantined(transactions, fast_url, len(sent))
+    publish(_replay_messages(engine))
+    _assert_arrive_unchanged(sent, fast_url)
 
 
 @pytest.mark.release
-def test_what_an_earlier_version_quarantined_for_its_ladder_key_is_replayable(
+def test_message_quarantined_with_a_delay_routing_key_can_be_replayed(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None], engine: Engine
 ) -> None:
-    """Also where it was replayed before, and came back as unrouted: 914 of 914 did so."""
+    """An earlier release left such records. Includes those that it replayed, and that came back unrouted."""
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
     sent = [_first_delivery(queue, seconds) for queue in EVENT_QUEUES for seconds in SECONDS]
     keys = [
@@ -202,15 +202,15 @@ def test_what_an_earlier_version_quarantined_for_its_ladder_key_is_replayable(
         ],
     ):
         publish(spoilt)
-        _quarantined(transactions, fast_url, len(sent))
-        publish(_replayed(engine))
-        _are_as_first(sent, fast_url)
+        _record_quarantined(transactions, fast_url, len(sent))
+        publish(_replay_messages(engine))
+        _assert_arrive_unchanged(sent, fast_url)
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("queue", ["payment.intake.XQ", "quarantine", "orphans"])
 def test_message_that_cannot_be_recorded_is_retried_indefinitely(fast_url: str, queue: str) -> None:
-    """Such a queue has no dead-letter queue: who gave up would wait for one for ever, with all the rest."""
+    """These queues have no dead-letter queue, so giving up on a message would block the queue for ever."""
     tries: list[Delivery] = []
 
     def fail(deliveries: Sequence[Delivery]) -> None:

@@ -65,7 +65,7 @@ def _left(url: str) -> int:
 
 
 def test_stock_loses_a_message_whose_retry_cannot_be_published(fresh_url: str) -> None:
-    """Ours: test_a_retry_that_the_broker_does_not_take_is_never_acknowledged."""
+    """Ours: test_message_is_not_acknowledged_if_its_retry_cannot_be_published."""
     tried = threading.Event()
 
     def fail(*_: Any, **__: Any) -> None:
@@ -82,7 +82,7 @@ def test_stock_loses_a_message_whose_retry_cannot_be_published(fresh_url: str) -
 
 
 @pytest.mark.parametrize("poison", [{"options": None}, {"actor_name": ["work"]}], ids=["options", "actor"])
-def test_stock_stumbles_over_one_envelope_for_ever(
+def test_stock_consumer_crashes_for_ever_on_one_malformed_envelope(
     fresh_url: str, poison: dict[str, Any], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Ours: test_any_external_payload_reaches_the_handler_only_as_bytes."""
@@ -96,8 +96,8 @@ def test_stock_stumbles_over_one_envelope_for_ever(
     wait_until(lambda: _left(fresh_url) >= 1)
 
 
-def test_stock_lets_the_sender_decide_that_a_failure_is_none(fresh_url: str) -> None:
-    """`max_retries` from outside; with ours nothing that arrives is an option."""
+def test_stock_lets_the_sender_disable_retries(fresh_url: str) -> None:
+    """The sender sets `max_retries`. Our broker class reads no options from a message."""
     done: list[str] = []
     with _stock(fresh_url, done):
         body = ENVELOPE | {"args": ["fail"], "options": {"max_retries": 0}}
@@ -106,7 +106,7 @@ def test_stock_lets_the_sender_decide_that_a_failure_is_none(fresh_url: str) -> 
 
 
 def test_stock_deletes_dead_letters_after_seven_days(fresh_url: str) -> None:
-    """Ours: test_dead_letters_quarantine_and_orphans_never_expire_..."""
+    """Ours: test_dead_letter_quarantine_and_orphan_queues_have_no_ttl_or_delivery_limit."""
     with _stock(fresh_url, []):
         pass
     with (
@@ -117,10 +117,10 @@ def test_stock_deletes_dead_letters_after_seven_days(fresh_url: str) -> None:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")  # it is the point
-def test_stock_goes_on_without_a_worker_thread_that_died(
+def test_stock_keeps_running_after_a_worker_thread_dies(
     fresh_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Ours: test_a_part_that_has_died_ends_the_process_with_an_error."""
+    """Ours: test_dead_thread_ends_the_worker_with_exit_code_1."""
     died = threading.Event()
 
     def die(_self: object, _message: object) -> None:
@@ -153,12 +153,12 @@ def short_consumer_timeout(test_servers: Any) -> Iterator[float]:
 
 
 @pytest.mark.usefixtures("short_consumer_timeout")
-def test_a_delay_longer_than_the_consumer_time_out_arrives_once_and_on_time(url: str) -> None:
+def test_our_delay_longer_than_the_consumer_timeout_arrives_once_on_time(url: str) -> None:
     recorder = Recorder()
-    with WorkerHarness(url).on("escrow.release", recorder, actor_name="release_hold") as place:
-        wait_until(lambda: place.broker.ready)
+    with WorkerHarness(url).on("escrow.release", recorder, actor_name="release_hold") as harness:
+        wait_until(lambda: harness.broker.ready)
         began = time.monotonic()
-        place.publisher.publish([command_message("escrow.release", "release_hold", b"{}", delay_ms=4000)])
+        harness.publisher.publish([command_message("escrow.release", "release_hold", b"{}", delay_ms=4000)])
         wait_until(lambda: recorder.done)
         assert 4 <= time.monotonic() - began < 2 * 4, "it has waited once"
         assert not recorder.done[0].redelivered
@@ -167,7 +167,7 @@ def test_a_delay_longer_than_the_consumer_time_out_arrives_once_and_on_time(url:
 
 
 @pytest.mark.usefixtures("short_consumer_timeout")
-def test_stocks_own_delay_costs_it_the_channel(
+def test_stock_delay_exceeding_the_consumer_timeout_closes_its_channel(
     fresh_url: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """
@@ -188,7 +188,7 @@ def test_stocks_own_delay_costs_it_the_channel(
 
 
 def test_stock_lets_the_sender_write_into_any_queue(fresh_url: str) -> None:
-    """`pipe_target` from outside; with ours nothing that arrives is an option."""
+    """The sender sets `pipe_target`. Our broker class reads no options from a message."""
     with _stock(fresh_url, []) as broker:
         broker.declare_queue("victim", ensure=True)
         target = ENVELOPE | {"queue_name": "victim", "actor_name": "anything", "args": ["forged"]}
@@ -200,9 +200,10 @@ def test_stock_lets_the_sender_write_into_any_queue(fresh_url: str) -> None:
 
 class _RetriesAfterAck(dramatiq.Middleware):
     """
-    Lets a retry come into its queue only when the first attempt is acknowledged.
+    Holds a retry back until the first attempt is acknowledged.
 
-    Stock acknowledges that on the channel of the queue it names, by a tag that may be the retry's own there.
+    Stock Dramatiq sends that ack on the channel of the queue that the message names, where its tag may be the
+    retry's.
     """
 
     def __init__(self) -> None:
@@ -216,7 +217,7 @@ class _RetriesAfterAck(dramatiq.Middleware):
 
 
 def test_stock_dramatiq_lets_the_sender_choose_the_retry_queue(fresh_url: str) -> None:
-    """A `queue_name` that is another queue's; ours knows a message by the queue that it came from."""
+    """The sender sets another `queue_name`. Our broker class uses the queue that delivered the message."""
     with _stock(fresh_url, [], max_retries=1, min_backoff=1) as broker:
         broker.add_middleware(_RetriesAfterAck())
         broker.declare_queue("victim", ensure=True)
@@ -227,10 +228,10 @@ def test_stock_dramatiq_lets_the_sender_choose_the_retry_queue(fresh_url: str) -
         wait_until(lambda: depth(fresh_url, "victim.XQ") == 1)
 
 
-def test_stock_keeps_of_an_undecodable_message_neither_reason_nor_more_than_seven_days(
+def test_stock_dead_letters_an_undecodable_message_without_a_reason(
     fresh_url: str,
 ) -> None:
-    """Ours: test_any_external_payload_... and test_a_dead_letter_keeps_the_message_and_says_why."""
+    """Ours: test_any_external_payload_... and test_dead_letter_keeps_the_message_and_records_the_reason."""
     with _stock(fresh_url, []):
         send(fresh_url, "", "stock", b"\xff not JSON")
         came = read(fresh_url, "stock.XQ")
@@ -241,7 +242,7 @@ def test_stock_keeps_of_an_undecodable_message_neither_reason_nor_more_than_seve
     assert set(came.headers) == {"x-death", *of_each}
 
 
-def test_stock_publishing_hangs_for_as_long_as_the_broker_blocks(fresh_url: str, test_servers: Any) -> None:
+def test_stock_publish_hangs_while_the_broker_blocks_connections(fresh_url: str, test_servers: Any) -> None:
     """Ours: test_a_memory_alarm_does_not_hang_a_publish."""
     broker = RabbitmqBroker(url=fresh_url, confirm_delivery=True)
     dramatiq.actor(lambda: None, broker=broker, queue_name="stock", actor_name="work")
@@ -256,17 +257,17 @@ def test_stock_publishing_hangs_for_as_long_as_the_broker_blocks(fresh_url: str,
     broker.close()
 
 
-def test_stock_makes_a_lossy_queue_anew_where_one_was_deleted(
+def test_stock_redeclares_a_deleted_queue_with_lossy_settings(
     fresh_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Ours waits for the declared one: test_a_queue_deleted_under_a_running_consumer_..."""
+    """Ours: test_consumer_detects_a_deleted_queue_and_resumes_when_it_is_redeclared."""
     monkeypatch.setattr(dramatiq.worker, "CONSUMER_RESTART_DELAY_SECS", 0.05)
     with _stock(fresh_url, []), amqp(fresh_url) as channel:
         channel.queue_delete("stock")
         wait_until(lambda: _exists(fresh_url, "stock"))
     lossy = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "stock.XQ"}
     with amqp(fresh_url) as channel:
-        # Accepted, so just this is there: one replica, dead letters at most once, no bound on deliveries.
+        # Accepted, so these are its settings: one replica, at-most-once dead letters, no delivery limit.
         channel.queue_declare("stock", durable=True, arguments=lossy)
 
 

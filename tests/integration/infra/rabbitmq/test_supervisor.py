@@ -44,7 +44,7 @@ def _command(url: str, count: int = 1) -> None:
 
 
 @pytest.mark.parametrize("signal_number", [signal.SIGTERM, signal.SIGINT])
-def test_on_stop_it_finishes_work_in_progress_and_exits_0(url: str, signal_number: signal.Signals) -> None:
+def test_stopped_worker_finishes_its_batch_and_exits_0(url: str, signal_number: signal.Signals) -> None:
     _command(url)
     with _process(url, "1.0") as process:
         _await_line(process, "begun")
@@ -54,7 +54,7 @@ def test_on_stop_it_finishes_work_in_progress_and_exits_0(url: str, signal_numbe
     assert depth(url, "escrow.hold") == 0
 
 
-def test_a_storm_that_takes_all_its_threads_leaves_one_for_new_orders(url: str) -> None:
+def test_flood_of_releases_leaves_one_thread_for_new_orders(url: str) -> None:
     with _process(url, "0", "storm") as process:
         for _ in range(2):
             # So large that each is a full batch.
@@ -64,7 +64,7 @@ def test_a_storm_that_takes_all_its_threads_leaves_one_for_new_orders(url: str) 
         _await_line(process, "done")
 
 
-def test_idle_it_stops_at_once(url: str) -> None:
+def test_idle_worker_stops_promptly(url: str) -> None:
     _command(url)
     with _process(url, "0") as process:
         _await_line(process, "done")
@@ -75,7 +75,7 @@ def test_idle_it_stops_at_once(url: str) -> None:
 
 
 @pytest.mark.release
-def test_a_handler_that_hangs_does_not_keep_it_from_stopping_and_its_message_is_handed_back(url: str) -> None:
+def test_worker_with_a_hung_handler_stops_and_requeues_its_message(url: str) -> None:
     _command(url)
     with _process(url, "60") as process:
         _await_line(process, "begun")
@@ -85,7 +85,7 @@ def test_a_handler_that_hangs_does_not_keep_it_from_stopping_and_its_message_is_
 
 
 @pytest.mark.release
-def test_it_stops_in_time_when_the_broker_has_fallen_silent(url: str) -> None:
+def test_worker_stops_in_time_when_the_broker_is_silent(url: str) -> None:
     with Cable(url) as cable:
         _command(url)
         with _process(cable.url, "0") as process:
@@ -95,7 +95,7 @@ def test_it_stops_in_time_when_the_broker_has_fallen_silent(url: str) -> None:
             assert process.wait(15) == 0
 
 
-def test_it_takes_no_message_before_the_database_is_there_and_stops_all_the_same(url: str) -> None:
+def test_worker_waiting_for_the_database_consumes_nothing_and_can_stop(url: str) -> None:
     _command(url)
     with _process(url, "0", "database") as process:
         _await_line(process, "waiting")
@@ -106,8 +106,8 @@ def test_it_takes_no_message_before_the_database_is_there_and_stops_all_the_same
 
 @pytest.mark.release
 @pytest.mark.parametrize("wrong", ["thread", "worker", "consumer"])
-def test_a_part_that_has_died_ends_the_process_with_an_error(url: str, wrong: str) -> None:
-    """Stock Dramatiq goes on without it: the process looks alive and its queue fills."""
+def test_dead_thread_ends_the_worker_with_exit_code_1(url: str, wrong: str) -> None:
+    """Stock Dramatiq keeps running without it, so the process looks alive while its queue fills."""
     _command(url)
     with _process(url, "0", wrong) as process:
         assert process.wait(20) == 1
@@ -115,7 +115,7 @@ def test_a_part_that_has_died_ends_the_process_with_an_error(url: str, wrong: st
 
 
 @pytest.mark.release
-def test_it_exits_when_its_liveness_check_keeps_failing(url: str) -> None:
+def test_worker_exits_when_its_liveness_check_keeps_failing(url: str) -> None:
     _command(url)
     with _process(url, "600", "hung") as process:
         _await_line(process, "begun")
@@ -123,7 +123,7 @@ def test_it_exits_when_its_liveness_check_keeps_failing(url: str) -> None:
     wait_until(lambda: depth(url, "escrow.hold") == 1)
 
 
-def test_killed_outright_it_loses_nothing(url: str) -> None:
+def test_killed_worker_loses_no_message(url: str) -> None:
     _command(url, 20)
     with _process(url, "60") as process:
         _await_line(process, "begun")

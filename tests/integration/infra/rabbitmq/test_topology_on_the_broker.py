@@ -8,14 +8,16 @@ from infra.rabbitmq.topology import Drift
 from tests.integration.infra.rabbitmq.rabbitmq_support import DAY_SECONDS, amqp, read, send
 
 
-def test_applied_twice_it_is_what_verify_wants(fresh_url: str) -> None:
+def test_topology_applied_twice_passes_verification(fresh_url: str) -> None:
     declaring.apply(fresh_url, DAY_SECONDS)
     declaring.apply(fresh_url, DAY_SECONDS)
     assert declaring.verify(fresh_url, DAY_SECONDS) == []
 
 
 @pytest.mark.parametrize("failures", [1, 1000])
-def test_a_queue_that_elects_no_leader_is_declared_again_but_not_for_ever(fresh_url, monkeypatch, failures):
+def test_queue_declaration_without_a_leader_is_retried_a_limited_number_of_times(
+    fresh_url, monkeypatch, failures
+):
     queue_declare = BlockingChannel.queue_declare
     left = iter(range(1, failures + 1))
 
@@ -85,7 +87,7 @@ def test_verify_finds_an_exchange_without_its_alternate(fresh_url: str) -> None:
     ] == ["holdfast.inbound"]
 
 
-def test_another_length_of_the_day_meets_no_old_lane(fresh_url: str) -> None:
+def test_changed_day_length_does_not_clash_with_old_delay_queues(fresh_url: str) -> None:
     declaring.apply(fresh_url, 1)
     declaring.apply(fresh_url, 86_400)
     assert declaring.verify(fresh_url, 86_400) == []
@@ -96,7 +98,7 @@ def test_an_inbound_message_of_unknown_type_lands_in_quarantine(url: str) -> Non
     assert read(url, "quarantine").routing_key == "order.unheard_of"
 
 
-def test_a_shop_gets_its_own_events_and_nobody_elses(url: str) -> None:
+def test_shop_queue_receives_only_its_own_events(url: str) -> None:
     assert declaring.declare_shop_queue(url, "acme") == "events.acme"
     declaring.declare_shop_queue(url, "acme-2")
     send(url, "holdfast.events", "acme.order.held", b"1")

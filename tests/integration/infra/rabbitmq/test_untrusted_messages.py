@@ -71,7 +71,7 @@ def test_any_external_payload_reaches_the_handler_only_as_bytes(url: str, body: 
     assert depth(url, "payment.intake") == 0
 
 
-def test_only_the_head_and_hash_of_an_oversized_body_reach_the_handler(url: str) -> None:
+def test_oversized_body_reaches_the_handler_as_its_head_and_hash(url: str) -> None:
     bodies = [bytes([letter]) * size for letter, size in zip(b"ab", ((1 << 20) + 1, 3 << 20), strict=True)]
     recorder = Recorder()
     with WorkerHarness(url).on("payment.intake", recorder, external=True):
@@ -87,7 +87,7 @@ def test_only_the_head_and_hash_of_an_oversized_body_reach_the_handler(url: str)
     ]
 
 
-def test_external_cc_header_copies_nothing_when_the_message_fails(url: str) -> None:
+def test_external_cc_header_is_dropped_from_a_dead_letter(url: str) -> None:
     recorder = Recorder(failing_for(b"x", error=Poison))
     with WorkerHarness(url).on("payment.intake", recorder, external=True):
         # The sender may route copies by its own right; ours must not.
@@ -109,7 +109,7 @@ def test_external_cc_header_copies_nothing_when_the_message_fails(url: str) -> N
 def test_external_headers_do_not_block_retry_or_dead_lettering(
     url: str, headers: dict[Any, Any], error: type[Exception]
 ) -> None:
-    """What is added on the way out must not make the frame too large: that costs the whole connection."""
+    """Our retry and dead-letter headers must not overflow the frame, which would close the connection."""
     recorder = Recorder(failing_for(b"x", error=error))
     with WorkerHarness(url, max_attempts=2).on("payment.intake", recorder, external=True):
         send(url, "holdfast.inbound", "order.paid", b"x", b"good", headers=headers)
@@ -119,7 +119,7 @@ def test_external_headers_do_not_block_retry_or_dead_lettering(
 
 
 def test_properties_that_break_the_client_library_stop_no_consumer(url: str) -> None:
-    """Stock pika raises in its read loop at a time-stamp in the far future, and so does whoever is next."""
+    """Stock pika raises in its read loop on a far-future timestamp, and so does the next consumer."""
     recorder = Recorder()
     far_future = FarFuture(2026, 1, 1, tzinfo=UTC)
     with WorkerHarness(url).on("payment.intake", recorder, external=True):

@@ -99,7 +99,7 @@ def test_a_shop_writes_its_events_and_reads_its_queue(gate: Gate, event_type: st
         *DECLARES,
     ],
 )
-def test_a_shop_can_do_nothing_else(gate: Gate, act: Callable[[Any], object]) -> None:
+def test_shop_user_is_refused_all_other_operations(gate: Gate, act: Callable[[Any], object]) -> None:
     assert not tries(gate.url(SHOP_USER), act)
 
 
@@ -116,13 +116,15 @@ def test_a_shop_can_do_nothing_else(gate: Gate, act: Callable[[Any], object]) ->
         *DECLARES,
     ],
 )
-def test_a_bank_writes_statements_and_can_do_nothing_else(gate: Gate, act: Callable[[Any], object]) -> None:
+def test_bank_user_may_only_publish_bank_events(gate: Gate, act: Callable[[Any], object]) -> None:
     url = gate.url(access.bank_user(BANK))
     assert tries(url, writes("holdfast.inbound", "bank.credited"))
     assert not tries(url, act)
 
 
-def test_an_exchange_that_was_deleted_and_declared_again_is_found_open(gate: Gate, test_servers: Any) -> None:
+def test_topic_permissions_lost_with_a_redeclared_exchange_are_reported(
+    gate: Gate, test_servers: Any
+) -> None:
     """
     Khepri deletes an exchange's topic permissions with it: a bank's user may then publish `order.paid`.
 
@@ -150,7 +152,7 @@ def test_an_exchange_that_was_deleted_and_declared_again_is_found_open(gate: Gat
     assert differing() == []
 
 
-def test_a_worker_whose_user_has_lost_a_right_is_named(gate: Gate, test_servers: Any) -> None:
+def test_worker_user_that_lost_a_permission_is_reported(gate: Gate, test_servers: Any) -> None:
     broker = test_servers.rabbitmq
     worker = access.worker_user("payment")
     broker.load(access.user_definitions([worker], gate.vhost, {worker.name: "x" * 20}))
@@ -165,7 +167,7 @@ def test_a_worker_whose_user_has_lost_a_right_is_named(gate: Gate, test_servers:
 
 
 def test_missing_permission_to_compare_is_not_reported_as_differences(gate: Gate, test_servers: Any) -> None:
-    """As `holdfast doctor` in a worker's container: a refusal is no word on what is there."""
+    """As with `holdfast doctor` in a worker's container: a refusal does not show what exists."""
     url = gate.url(access.worker_user("relay"))
     verdict = verify_broker(url, None, DAY_SECONDS)
     assert {found.drift for found in verdict.findings} == {Drift.NOT_ALLOWED}
@@ -181,7 +183,7 @@ def _users_with_other_rights(owner_url: str, management_url: str) -> list[str]:
     return [found.name for found in verdict.findings if found.drift is Drift.DIFFERENT_RIGHTS]
 
 
-def test_a_key_of_one_scope_goes_with_a_user_of_one_scope(gate: Gate) -> None:
+def test_single_scope_shop_user_may_publish_only_that_scopes_events(gate: Gate) -> None:
     sellers_side = access.shop_user(OTHER_SHOP, {"sellers"})
     gate.admit(sellers_side)
     assert tries(gate.url(sellers_side), writes("holdfast.inbound", "withdrawal.requested"))
@@ -200,7 +202,7 @@ def test_a_worker_reads_its_own_queues_only(gate: Gate, worker: str) -> None:
 
 
 @pytest.mark.parametrize("worker", WORKERS)
-def test_a_worker_writes_commands_where_its_work_leads_only(gate: Gate, worker: str) -> None:
+def test_worker_may_send_commands_only_to_the_queues_it_feeds(gate: Gate, worker: str) -> None:
     user = access.worker_user(worker)
     own, others = access.WORKER_QUEUES[worker]
     for queue in WORK_QUEUES:
@@ -217,10 +219,8 @@ def test_a_worker_writes_commands_where_its_work_leads_only(gate: Gate, worker: 
 
 
 @pytest.mark.parametrize("queue", WORK_QUEUES)
-def test_the_relay_sees_how_many_messages_wait_in_a_queue_and_can_do_nothing_to_them(
-    gate: Gate, queue: str
-) -> None:
-    """RabbitMQ 4.3 asks for a right on the queue even of who only looks; 3.10 to 4.2 ask for none."""
+def test_relay_may_read_a_queues_depth_but_not_touch_its_messages(gate: Gate, queue: str) -> None:
+    """RabbitMQ 4.3 requires a permission on the queue even to read its depth; 3.10 to 4.2 require none."""
     url = gate.url(access.worker_user("relay"))
     # What other tests have written may still be on its way through a lane.
     wait_until(lambda: QueueDepth(url)(queue) == depth(gate.owner_url, queue))
@@ -236,8 +236,8 @@ def test_the_relay_sees_how_many_messages_wait_in_a_queue_and_can_do_nothing_to_
         assert not tries(url, act)
 
 
-def test_approvals_adds_shops_and_replays_and_can_do_nothing_else(gate: Gate) -> None:
-    """It could write to every exchange: into any queue, and marks among those that the relay trusts."""
+def test_approvals_user_may_only_add_shop_queues_and_replay_messages(gate: Gate) -> None:
+    """With access to every exchange it could write to any queue, and forge the relay's high-water marks."""
     url = gate.url(access.approvals_user())
     assert declare_shop_queue(url, "newcomer") == "events.newcomer"
     assert tries(url, writes("holdfast.events", "newcomer.order.held"))
@@ -255,7 +255,7 @@ def test_approvals_adds_shops_and_replays_and_can_do_nothing_else(gate: Gate) ->
     assert not tries(url, lambda channel: channel.queue_bind("payment.intake", "holdfast.events", "#"))
 
 
-def test_webhooks_reads_shops_queues_and_can_do_nothing_else(gate: Gate) -> None:
+def test_webhooks_user_may_only_read_shop_queues(gate: Gate) -> None:
     url = gate.url(access.webhooks_user())
     assert tries(url, reads(f"events.{SHOP}"))
     assert not tries(url, reads("payment.intake"))
@@ -263,40 +263,42 @@ def test_webhooks_reads_shops_queues_and_can_do_nothing_else(gate: Gate) -> None
         assert not tries(url, writes(exchange, key)), exchange
 
 
-def listens_to_what_is_kept(channel: Any) -> None:
+def consumes_inbound_stream(channel: Any) -> None:
     channel.basic_qos(prefetch_count=1)
     channel.basic_consume(KEPT_FOR_A_DAY.queue.name, lambda *_: None, arguments={"x-stream-offset": "next"})
 
 
 @pytest.mark.parametrize("worker", WORKERS)
-def test_only_the_relay_reads_what_came_in_and_publishes_it_again(gate: Gate, worker: str) -> None:
+def test_only_the_relay_may_read_and_replay_the_inbound_stream(gate: Gate, worker: str) -> None:
     url = gate.url(access.worker_user(worker))
-    assert tries(url, listens_to_what_is_kept) is (worker == "relay")
+    assert tries(url, consumes_inbound_stream) is (worker == "relay")
     assert tries(url, writes("holdfast.routing", "order.paid")) is (worker == "relay")
     assert not tries(url, writes("holdfast.routing", "order.unheard_of"))
 
 
 @pytest.mark.parametrize("user", [access.shop_user(SHOP, {"orders"}), access.bank_user(BANK)])
 def test_external_users_cannot_read_or_bypass_the_inbound_stream(gate: Gate, user: BrokerUser) -> None:
-    assert not tries(gate.url(user), listens_to_what_is_kept)
+    assert not tries(gate.url(user), consumes_inbound_stream)
     assert not tries(gate.url(user), writes("holdfast.routing", "order.paid"))
 
 
 @pytest.mark.parametrize("worker", WORKERS)
 @pytest.mark.parametrize("act", DECLARES)
-def test_a_worker_declares_nothing(gate: Gate, worker: str, act: Callable[[Any], object]) -> None:
+def test_worker_user_cannot_declare_bind_or_delete(
+    gate: Gate, worker: str, act: Callable[[Any], object]
+) -> None:
     assert not tries(gate.url(access.worker_user(worker)), act)
 
 
-def test_an_operator_may_do_what_the_command_does(gate: Gate) -> None:
+def test_operator_user_may_declare_shop_queues_and_publish(gate: Gate) -> None:
     url = gate.url(access.operator_user())
     assert declare_shop_queue(url, "third") == "events.third"
     assert tries(url, writes("", "quarantine"))
     assert depth(url, "quarantine") >= 1
 
 
-def test_a_demonstration_on_somebodys_broker_takes_a_refusal_for_no_empty_vhost(gate: Gate) -> None:
-    """It must not run beside workers, and only RabbitMQ before 4.3 tells everybody whether there are any."""
+def test_demo_fails_if_it_may_not_check_for_running_workers(gate: Gate) -> None:
+    """It must not run beside workers, and only RabbitMQ before 4.3 shows consumer counts to every user."""
     url = gate.url(SHOP_USER)
     if broker_version(gate.owner_url) >= (4, 3):
         with pytest.raises(DemoFailed, match="may not do everything"):
@@ -305,8 +307,8 @@ def test_a_demonstration_on_somebodys_broker_takes_a_refusal_for_no_empty_vhost(
         assert not _has_workers(url)
 
 
-def test_a_user_that_was_given_no_password_can_not_log_in(gate: Gate) -> None:
-    """The committed file holds no passwords: importing it must open nothing."""
+def test_user_without_a_password_cannot_log_in(gate: Gate) -> None:
+    """The committed definitions hold no passwords, so importing them must grant no access."""
     nobody = BrokerUser("nobody", write="^$", read="^$")
     gate.load(access.user_definitions([nobody], gate.vhost, {}))
     gate.passwords[nobody.name] = ""
@@ -322,7 +324,7 @@ def test_a_user_that_was_given_no_password_can_not_log_in(gate: Gate) -> None:
             pika.BlockingConnection(parameters)
 
 
-def test_the_management_api_is_closed_to_all_of_them(gate: Gate, test_servers: Any) -> None:
+def test_shop_and_worker_users_cannot_use_the_management_api(gate: Gate, test_servers: Any) -> None:
     management = urlsplit(test_servers.rabbitmq.management_url)
     for user in (SHOP_USER, access.worker_user("payment")):
         login = urlsplit(gate.url(user))
@@ -334,7 +336,7 @@ def test_the_management_api_is_closed_to_all_of_them(gate: Gate, test_servers: A
         assert answer.status_code == 401
 
 
-def test_the_api_writes_shops_events_and_can_do_nothing_else(gate: Gate) -> None:
+def test_api_user_may_only_publish_shop_events(gate: Gate) -> None:
     url = gate.url(access.api_user())
     for type_ in ("order.paid", "withdrawal.requested", "events.requested"):
         assert tries(url, writes("holdfast.inbound", type_))

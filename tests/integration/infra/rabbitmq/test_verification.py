@@ -1,4 +1,4 @@
-"""Topology verification names every way in which a real broker can differ."""
+"""Topology verification reports every way in which a real broker can differ."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -27,7 +27,7 @@ QUORUM = {"x-queue-type": "quorum"}
 
 @pytest.fixture(scope="module")
 def node(test_servers: Any) -> PrivateRabbitMQ:
-    """The run's own broker: one from outside need not have the plugin."""
+    """The test run's own broker: an external one may lack the management plugin."""
     assert test_servers.rabbitmq is not None, "run these without HOLDFAST_BROKER_URL"
     node: PrivateRabbitMQ = test_servers.rabbitmq
     return node
@@ -48,16 +48,16 @@ def verified_url(make_vhost: Callable[[], str]) -> str:
 
 
 @pytest.fixture
-def judge(verified_url: str, management_url: str) -> Iterator[Callable[[], TopologyReport]]:
-    """Return the verification of a vhost that was as it should be, and is again after the test."""
+def verify_vhost(verified_url: str, management_url: str) -> Iterator[Callable[[], TopologyReport]]:
+    """Return a function that verifies a correct vhost. The vhost is repaired after the test."""
 
-    def judge_it() -> TopologyReport:
+    def run_verification() -> TopologyReport:
         return verify_broker(verified_url, management_url, DAY_SECONDS)
 
-    yield judge_it
+    yield run_verification
     declaring.apply(verified_url, DAY_SECONDS)
     declaring.declare_shop_queue(verified_url, "acme")
-    assert judge_it() == TopologyReport((), ())
+    assert run_verification() == TopologyReport((), ())
 
 
 def found(verdict: TopologyReport, drift: Drift) -> list[str]:
@@ -66,19 +66,19 @@ def found(verdict: TopologyReport, drift: Drift) -> list[str]:
     return [finding.name for finding in verdict.findings]
 
 
-def test_a_broker_as_it_should_be_has_no_finding(judge: Callable[[], TopologyReport]) -> None:
-    assert judge() == TopologyReport((), ())
+def test_correct_topology_has_no_findings(verify_vhost: Callable[[], TopologyReport]) -> None:
+    assert verify_vhost() == TopologyReport((), ())
 
 
 def test_a_missing_binding_of_each_kind_is_found(
-    judge: Callable[[], TopologyReport], verified_url: str
+    verify_vhost: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_unbind("payment.intake", "holdfast.routing", "order.paid")
         channel.queue_unbind("delay.rung.1000", "holdfast.delay.rung.0", "*.*.*.*.*.*.*.*.*.*.*.*.*.1.#")
         channel.queue_unbind("events.acme", "holdfast.events", "acme.#")
         channel.exchange_unbind("holdfast.deliver", "holdfast.delay.rung.0", topology_key(0))
-    missing = found(judge(), Drift.MISSING_BINDING)
+    missing = found(verify_vhost(), Drift.MISSING_BINDING)
     assert "holdfast.routing -order.paid-> payment.intake" in missing
     assert "holdfast.events -acme.#-> events.acme" in missing
     assert f"holdfast.delay.rung.0 -{topology_key(0)}-> holdfast.deliver" in missing
@@ -98,48 +98,48 @@ TO_QUEUES = [binding for binding in topology.topology(DAY_SECONDS).bindings if n
 
 
 @pytest.mark.parametrize("every", TO_QUEUES[:3], ids=str)
-def test_each_binding_is_looked_for(
-    judge: Callable[[], TopologyReport], verified_url: str, every: topology.Binding
+def test_single_missing_binding_is_the_only_finding(
+    verify_vhost: Callable[[], TopologyReport], verified_url: str, every: topology.Binding
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_unbind(every.destination, every.source, every.routing_key)
-    assert found(judge(), Drift.MISSING_BINDING) == [
+    assert found(verify_vhost(), Drift.MISSING_BINDING) == [
         f"{every.source} -{every.routing_key}-> {every.destination}"
     ]
 
 
-def test_a_shop_that_reads_another_shops_events_is_found(
-    judge: Callable[[], TopologyReport], verified_url: str
+def test_binding_to_another_shops_events_is_reported(
+    verify_vhost: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_bind("events.acme", "holdfast.events", "other.#")
     try:
-        assert found(judge(), Drift.FOREIGN_BINDING) == ["holdfast.events -other.#-> events.acme"]
+        assert found(verify_vhost(), Drift.FOREIGN_BINDING) == ["holdfast.events -other.#-> events.acme"]
     finally:
         with amqp(verified_url) as channel:
             channel.queue_unbind("events.acme", "holdfast.events", "other.#")
 
 
-def test_a_way_into_our_queues_past_our_exchanges_is_found(
-    judge: Callable[[], TopologyReport], verified_url: str
+def test_foreign_binding_into_a_work_queue_is_reported(
+    verify_vhost: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_bind("escrow.release", "amq.topic", "#")
     try:
-        assert found(judge(), Drift.FOREIGN_BINDING) == ["amq.topic -#-> escrow.release"]
+        assert found(verify_vhost(), Drift.FOREIGN_BINDING) == ["amq.topic -#-> escrow.release"]
     finally:
         with amqp(verified_url) as channel:
             channel.queue_unbind("escrow.release", "amq.topic", "#")
 
 
-def test_a_foreign_queue_and_its_listening_are_found(
-    judge: Callable[[], TopologyReport], verified_url: str
+def test_foreign_queue_and_its_binding_are_reported(
+    verify_vhost: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_declare("eavesdropper", durable=True, arguments=QUORUM)
         channel.queue_bind("eavesdropper", "holdfast.inbound", "#")
     try:
-        findings = {(finding.drift, finding.name) for finding in judge().findings}
+        findings = {(finding.drift, finding.name) for finding in verify_vhost().findings}
         assert findings == {
             (Drift.FOREIGN_QUEUE, "eavesdropper"),
             (Drift.FOREIGN_BINDING, "holdfast.inbound -#-> eavesdropper"),
@@ -149,17 +149,17 @@ def test_a_foreign_queue_and_its_listening_are_found(
             channel.queue_delete("eavesdropper")
 
 
-def test_a_foreign_exchange_is_found(judge: Callable[[], TopologyReport], verified_url: str) -> None:
+def test_a_foreign_exchange_is_found(verify_vhost: Callable[[], TopologyReport], verified_url: str) -> None:
     with amqp(verified_url) as channel:
         channel.exchange_declare("holdfast.inbound.copy", exchange_type="topic", durable=True)
     try:
-        assert found(judge(), Drift.FOREIGN_EXCHANGE) == ["holdfast.inbound.copy"]
+        assert found(verify_vhost(), Drift.FOREIGN_EXCHANGE) == ["holdfast.inbound.copy"]
     finally:
         with amqp(verified_url) as channel:
             channel.exchange_delete("holdfast.inbound.copy")
 
 
-def test_lanes_of_another_day_are_named_for_what_they_are(
+def test_delay_queues_of_an_earlier_day_length_are_reported_as_removable(
     make_vhost: Callable[[], str], management_url: str
 ) -> None:
     url = make_vhost()
@@ -173,12 +173,12 @@ def test_lanes_of_another_day_are_named_for_what_they_are(
 
 
 def test_a_missing_queue_and_exchange_are_found(
-    judge: Callable[[], TopologyReport], verified_url: str
+    verify_vhost: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_delete("escrow.hold.XQ")
         channel.exchange_delete("holdfast.unrouted")
-    drifts = {(finding.drift, finding.name) for finding in judge().findings}
+    drifts = {(finding.drift, finding.name) for finding in verify_vhost().findings}
     assert drifts == {
         (Drift.MISSING_QUEUE, "escrow.hold.XQ"),
         (Drift.MISSING_EXCHANGE, "holdfast.unrouted"),
@@ -198,14 +198,14 @@ def test_a_registered_shop_without_its_queue_is_found(verified_url: str, managem
 
 
 def test_a_shops_queue_with_other_arguments_is_found(
-    judge: Callable[[], TopologyReport], verified_url: str
+    verify_vhost: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_delete("events.acme")
         channel.queue_declare("events.acme", durable=True, arguments=QUORUM)
         channel.queue_bind("events.acme", "holdfast.events", "acme.#")
     try:
-        verdict = judge()
+        verdict = verify_vhost()
         assert found(verdict, Drift.DIFFERENT_QUEUE) == ["events.acme"]
         assert "x-overflow is missing, wanted reject-publish" in verdict.findings[0].detail
     finally:
@@ -222,8 +222,8 @@ def test_a_shops_queue_with_other_arguments_is_found(
     ],
     ids=min,
 )
-def test_a_policy_that_could_lose_messages_is_found_on_each_queue(
-    judge: Callable[[], TopologyReport],
+def test_policy_that_could_lose_messages_is_reported_on_each_queue(
+    verify_vhost: Callable[[], TopologyReport],
     verified_url: str,
     management_url: str,
     definition: dict[str, int],
@@ -243,17 +243,17 @@ def test_a_policy_that_could_lose_messages_is_found_on_each_queue(
         # Applied only to what is not there: the finding is about what it says, and nothing gets harmed.
         client.put(policy, json=body).raise_for_status()
         try:
-            assert set(found(judge(), Drift.POLICY)) == touched
+            assert set(found(verify_vhost(), Drift.POLICY)) == touched
         finally:
             client.delete(policy).raise_for_status()
 
 
 def test_a_broker_that_is_too_old_is_found(
-    judge: Callable[[], TopologyReport], monkeypatch: pytest.MonkeyPatch
+    verify_vhost: Callable[[], TopologyReport], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patched:
         patched.setattr(declaring, "OLDEST_RABBITMQ", (99, 0))
-        verdict = judge()
+        verdict = verify_vhost()
     assert found(verdict, Drift.BROKER_TOO_OLD) == ["rabbitmq"]
     assert "the oldest supported version is 99.0" in verdict.findings[0].detail
 
@@ -266,14 +266,14 @@ STREAMS = {
 
 
 class NodeWithoutStreams(PrivateRabbitMQ):
-    """As a cluster is that came here by upgrades and never had its feature flags enabled."""
+    """Like an upgraded cluster whose feature flags were never enabled."""
 
     def _environment(self, ports: dict[str, int]) -> dict[str, str]:
         return {**super()._environment(ports), "RABBITMQ_FEATURE_FLAGS": "quorum_queue"}
 
 
-def test_a_feature_flag_that_is_off_is_found_with_and_without_the_management_api(tmp_path: Path) -> None:
-    """Since RabbitMQ 3.12 it can't be off: the node has streams, whatever it was told."""
+def test_disabled_feature_flag_is_reported_with_and_without_the_management_api(tmp_path: Path) -> None:
+    """From RabbitMQ 3.12 on the flag cannot be disabled, so the node always has streams."""
     node = NodeWithoutStreams(tmp_path)
     node.start()
     try:
@@ -297,12 +297,12 @@ def test_a_feature_flag_that_is_off_is_found_with_and_without_the_management_api
         node.stop()
 
 
-def test_without_the_management_api_it_says_what_it_could_not_check(verified_url: str) -> None:
+def test_skipped_checks_are_listed_without_the_management_api(verified_url: str) -> None:
     verdict = verify_broker(verified_url, None, DAY_SECONDS)
     assert verdict.findings == ()
-    (sentence,) = verdict.not_checked
-    assert "bindings" in sentence
-    assert "HOLDFAST_BROKER_MANAGEMENT_URL" in sentence
+    (note,) = verdict.not_checked
+    assert "bindings" in note
+    assert "HOLDFAST_BROKER_MANAGEMENT_URL" in note
 
 
 def test_user_with_fewer_read_rights_sees_what_was_not_checked(
@@ -325,9 +325,9 @@ def test_user_with_fewer_read_rights_sees_what_was_not_checked(
         beginnings.insert(0, "feature flags, but for a probe")
     replicas, *others = verdict.not_checked
     assert replicas.startswith("replicas")
-    for beginning, sentence in zip(beginnings, others, strict=True):
-        assert sentence.startswith(beginning)
-        assert "`administrator`" in sentence
+    for beginning, note in zip(beginnings, others, strict=True):
+        assert note.startswith(beginning)
+        assert "`administrator`" in note
 
 
 @pytest.mark.parametrize(
@@ -357,8 +357,8 @@ def test_wrong_management_url_gives_one_error_without_the_password(
 @pytest.mark.parametrize(
     ("limit", "problem"), [(16 << 20, "accepts messages above"), (500_000, "above 500000")]
 )
-def test_a_max_message_size_that_is_too_large_or_too_small_is_found(
-    judge: Callable[[], TopologyReport], node: PrivateRabbitMQ, limit: int, problem: str
+def test_too_large_or_small_max_message_size_is_reported(
+    verify_vhost: Callable[[], TopologyReport], node: PrivateRabbitMQ, limit: int, problem: str
 ) -> None:
     def set_limit(size: int) -> None:
         # Brokers before 4.0 read the application's environment, later ones a persistent term.
@@ -369,7 +369,7 @@ def test_a_max_message_size_that_is_too_large_or_too_small_is_found(
 
     set_limit(limit)
     try:
-        [finding] = judge().findings
+        [finding] = verify_vhost().findings
     finally:
         set_limit(topology.MAX_MESSAGE_BYTES)
     assert finding.drift is Drift.MAX_MESSAGE_SIZE

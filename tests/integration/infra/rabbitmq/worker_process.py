@@ -14,20 +14,20 @@ from infra.rabbitmq.publisher import Publisher
 
 url = sys.argv[1]
 seconds = float(sys.argv[2])
-wrong = sys.argv[3] if len(sys.argv) > 3 else ""
+fault = sys.argv[3] if len(sys.argv) > 3 else ""
 
 
-def say(line: str) -> None:
+def report(line: str) -> None:
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 
 
 def handle(deliveries: Sequence[Delivery]) -> None:
-    say(f"begun {len(deliveries)}")
+    report(f"begun {len(deliveries)}")
     time.sleep(seconds)
-    if wrong == "thread":
+    if fault == "thread":
         raise SystemExit
-    say(f"done {len(deliveries)}")
+    report(f"done {len(deliveries)}")
 
 
 def classify(_error: BaseException) -> Failure:
@@ -35,19 +35,19 @@ def classify(_error: BaseException) -> Failure:
 
 
 def await_recovery(stopping: threading.Event) -> bool:
-    if wrong == "database":
-        say("waiting")
+    if fault == "database":
+        report("waiting")
         stopping.wait()
-    return wrong == "database"
+    return fault == "database"
 
 
 publisher = Publisher(url)
 broker = HoldfastBroker(url, publisher=publisher, classify=classify, await_recovery=await_recovery)
 broker.declare_batch_actor(queue_name="escrow.hold", actor_name="hold_funds", handle=handle, external=False)
-if wrong == "storm":
+if fault == "storm":
 
     def release(_deliveries: Sequence[Delivery]) -> None:
-        say("releasing")
+        report("releasing")
         threading.Event().wait()
 
     broker.declare_batch_actor(
@@ -57,21 +57,21 @@ if wrong == "storm":
         external=False,
         low_priority=True,
     )
-if wrong == "worker":
+if fault == "worker":
     import dramatiq.worker
 
     def die(_self: object, _message: object) -> None:
         raise RuntimeError("a thread that ends where nothing catches it")
 
     dramatiq.worker.WorkerThread.process_message = die
-if wrong == "consumer":
+if fault == "consumer":
     import dramatiq.worker
 
     def end(_self: object) -> None:
         return
 
     dramatiq.worker.ConsumerThread.run = end
-if wrong == "hung":
+if fault == "hung":
     broker_module.STUCK_BATCH_SECONDS = runner.HUNG_SECONDS = 0.5
 
 

@@ -71,7 +71,7 @@ def broker(test_servers: Any, broker_url: str, folder: Path, ca: ThrowawayCa) ->
     test_servers.rabbitmq._evaluate(f'rabbit_networking:stop_tcp_listener({{"127.0.0.1", {port}}}), ok.')
 
 
-def test_everything_that_talks_to_the_broker_does_so_over_verified_tls(broker: str, ca: ThrowawayCa) -> None:
+def test_topology_publisher_and_depth_check_work_over_verified_tls(broker: str, ca: ThrowawayCa) -> None:
     url = f"{broker}?cacertfile={quote(str(ca.file))}"
     apply(url, 1)
     publisher = Publisher(url)
@@ -83,14 +83,14 @@ def test_everything_that_talks_to_the_broker_does_so_over_verified_tls(broker: s
     assert QueueDepth(url)(QUARANTINE_QUEUE) != UNKNOWN_DEPTH
 
 
-def _go_on_until(true: Callable[[], bool]) -> None:
+def _poll_until(true: Callable[[], bool]) -> None:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while not true():
         assert time.monotonic() < deadline, "did not become true in time"
 
 
 def test_slow_tls_consumer_leaves_messages_at_the_broker_for_later(broker: str, ca: ThrowawayCa) -> None:
-    """TLS hands on what it has decrypted unasked; even so no more is read than was asked for."""
+    """TLS delivers decrypted data unasked, and yet no more is read than was requested."""
     url = f"{broker}?cacertfile={quote(str(ca.file))}"
     apply(url, 1)
     bodies = [bytes([number]) * MIB for number in range(24)]
@@ -111,35 +111,35 @@ def test_slow_tls_consumer_leaves_messages_at_the_broker_for_later(broker: str, 
 
     try:
         # The first comes alone; with the second one all the others are on their way.
-        _go_on_until(lambda: read() >= 2)
+        _poll_until(lambda: read() >= 2)
         before = len(taken)
         for _ in range(10):
             read(slowly=True)
         assert len(taken) - before <= 3, "each time a hundred KiB or so, no whole messages"
-        _go_on_until(lambda: read() == len(bodies))
+        _poll_until(lambda: read() == len(bodies))
         session.settle([received.tag for received in taken])
     finally:
         session.close()
     assert [received.delivery.body for received in taken] == bodies
-    _go_on_until(lambda: QueueDepth(url)(ESCROW_HOLD) == 0)
+    _poll_until(lambda: QueueDepth(url)(ESCROW_HOLD) == 0)
 
 
-def test_a_broker_of_another_authority_is_refused(broker: str, another_ca: ThrowawayCa) -> None:
+def test_broker_certificate_from_another_ca_is_refused(broker: str, another_ca: ThrowawayCa) -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match="certificate verify failed"):
         apply(f"{broker}?cacertfile={another_ca.file}", 1)
 
 
-def test_a_broker_that_no_system_authority_knows_is_refused(broker: str) -> None:
+def test_broker_certificate_unknown_to_the_system_cas_is_refused(broker: str) -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match="certificate verify failed"):
         apply(broker, 1)
 
 
-def test_a_broker_under_another_name_is_refused(broker: str, ca: ThrowawayCa) -> None:
+def test_broker_certificate_for_another_host_name_is_refused(broker: str, ca: ThrowawayCa) -> None:
     with pytest.raises(ssl.SSLCertVerificationError, match="IP address mismatch"):
         apply(f"{broker.replace(HOST, '127.0.0.1')}?cacertfile={ca.file}", 1)
 
 
-def test_the_python_client_trusts_only_the_authority_in_its_url(broker, ca, another_ca):
+def test_python_client_trusts_only_the_ca_in_its_url(broker, ca, another_ca):
     def connect(url):
         with closing(Broker(url, timeout_seconds=TIMEOUT_SECONDS)) as client:
             return client.run(lambda channel: channel.is_open, deadline=0)
@@ -155,7 +155,7 @@ def test_the_python_client_trusts_only_the_authority_in_its_url(broker, ca, anot
         connect(f"{broker.replace('amqps', 'amqp', 1)}?cacertfile={ca.file}")
 
 
-def test_the_demo_trusts_the_authority_in_the_brokers_url(broker, ca, another_ca):
+def test_demo_trusts_the_ca_in_the_broker_url(broker, ca, another_ca):
     url = f"{broker}?cacertfile={ca.file}"
     with clients.Publisher(url, None):
         assert Stage({"HOLDFAST_BROKER_URL": url}).given == {"HOLDFAST_BROKER_URL": url}
@@ -164,14 +164,14 @@ def test_the_demo_trusts_the_authority_in_the_brokers_url(broker, ca, another_ca
             Stage({"HOLDFAST_BROKER_URL": f"{broker}?cacertfile={file}"})
 
 
-def test_a_missing_authority_file_is_named(broker: str) -> None:
+def test_missing_ca_file_is_reported(broker: str) -> None:
     with pytest.raises(ValueError, match=r"HOLDFAST_BROKER_URL: cannot load cacertfile /nowhere\.pem"):
         apply(f"{broker}?cacertfile=/nowhere.pem", 1)
 
 
 @pytest.fixture(scope="module")
 def database(folder: Path, ca: ThrowawayCa) -> Iterator[str]:
-    """Return the URL of a PostgreSQL that takes nothing but TLS, for HOST."""
+    """Return the URL of a PostgreSQL server with a TLS certificate for HOST."""
     server = PrivatePostgres(folder / "postgres")
     try:
         server.start()
@@ -195,7 +195,7 @@ def database(folder: Path, ca: ThrowawayCa) -> Iterator[str]:
 
 
 def connect(url: str) -> bool:
-    """Connect as a worker does; tell whether the session is encrypted."""
+    """Connect as a worker does, and return whether the session is encrypted."""
     settings = load_settings(
         broker_url="amqp://unused.invalid",
         database_url=url,
@@ -213,31 +213,31 @@ def connect(url: str) -> bool:
         engine.dispose()
 
 
-def test_the_right_database_is_spoken_to_over_tls(database: str, ca: ThrowawayCa) -> None:
+def test_database_connection_with_a_valid_certificate_uses_tls(database: str, ca: ThrowawayCa) -> None:
     assert connect(f"{database}?sslmode=verify-full&sslrootcert={ca.file}")
 
 
-def test_a_database_of_another_authority_is_refused(database: str, another_ca: ThrowawayCa) -> None:
+def test_database_certificate_from_another_ca_is_refused(database: str, another_ca: ThrowawayCa) -> None:
     with pytest.raises(OperationalError, match="certificate verify failed"):
         connect(f"{database}?sslmode=verify-full&sslrootcert={another_ca.file}")
 
 
-def test_an_authority_file_that_is_not_there_is_not_waited_for(database: str) -> None:
-    """Also where another host of the URL is away."""
+def test_missing_database_ca_file_is_a_configuration_error(database: str) -> None:
+    """Even if another host of the URL is unreachable, which alone would be retried."""
     url = f"{database.replace('@', '@127.0.0.1:9,')}?sslmode=verify-full&sslrootcert=/nowhere.pem"
     with pytest.raises(OperationalError) as refused:
         connect(url)
-    sentence = configuration_error(refused.value, url)
-    assert sentence is not None
-    assert '"/nowhere.pem" does not exist' in sentence
+    message = configuration_error(refused.value, url)
+    assert message is not None
+    assert '"/nowhere.pem" does not exist' in message
 
 
-def test_a_database_under_another_name_is_refused(database: str, ca: ThrowawayCa) -> None:
+def test_database_certificate_for_another_host_name_is_refused(database: str, ca: ThrowawayCa) -> None:
     with pytest.raises(OperationalError, match="does not match host name"):
         connect(f"{database.replace(HOST, '127.0.0.1')}?sslmode=verify-full&sslrootcert={ca.file}")
 
 
-def test_doctor_warns_of_both_servers_certificates_and_their_authority(database, broker, ca, monkeypatch):
+def test_doctor_warns_of_expiring_server_and_ca_certificates(database, broker, ca, monkeypatch):
     """All three expire tomorrow."""
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", f"{database}?sslmode=verify-full&sslrootcert={ca.file}")
     monkeypatch.setenv("HOLDFAST_BROKER_URL", f"{broker}?cacertfile={ca.file}")

@@ -11,7 +11,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 
 class ThrowawayCa:
-    """Issues certificates to servers; forgotten with the test."""
+    """Issues server certificates. Its private key is never stored."""
 
     def __init__(self, folder: Path, name: str, *, has_key_usage: bool = True, days: int = 1) -> None:
         self._folder = folder
