@@ -8,7 +8,7 @@ from jsonschema import Draft7Validator
 from tests.workflow_support.system import CHECKOUT
 
 
-def test_committed_document_is_valid_by_asyncapis_own_schema(node_modules: Path) -> None:
+def test_committed_document_is_valid_under_the_official_asyncapi_schema(node_modules: Path) -> None:
     document = json.loads((CHECKOUT / "docs" / "asyncapi.json").read_text(encoding="utf-8"))
     schemas = node_modules / "@asyncapi" / "specs" / "schemas"
     schema = json.loads((schemas / f"{document['asyncapi']}-without-$id.json").read_text())
@@ -16,6 +16,6 @@ def test_committed_document_is_valid_by_asyncapis_own_schema(node_modules: Path)
     assert [
         f"{list(error.absolute_path)}: {error.message[:200]}" for error in validator.iter_errors(document)
     ] == []
-    # The schema does judge: a document without channels' form, or of another version, is refused.
+    # The check can fail: malformed channels and another version are refused.
     assert not validator.is_valid(document | {"channels": []})
     assert not validator.is_valid(document | {"asyncapi": "2.6.0"})

@@ -23,8 +23,8 @@ _COMPILE = (
 
 
 @pytest.fixture(scope="module")
-def typed(node_modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with the types of all events, as the guide says how to make them."""
+def project_folder(node_modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder with the types of all events, generated as the guide describes."""
     folder = tmp_path_factory.mktemp("typed")
     (folder / "node_modules").symlink_to(node_modules)
     (folder / "package.json").write_text('{"type": "module"}')
@@ -33,17 +33,19 @@ def typed(node_modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def _type_check(typed: Path, program: str) -> tuple[int, str]:
-    (typed / "shop.mjs").write_text(program)
-    compiler = [typed / "node_modules" / ".bin" / "tsc", *_COMPILE, "shop.mjs"]
-    ran = subprocess.run(compiler, cwd=typed, check=False, capture_output=True, text=True)
+def _type_check(project_folder: Path, program: str) -> tuple[int, str]:
+    (project_folder / "shop.mjs").write_text(program)
+    compiler = [project_folder / "node_modules" / ".bin" / "tsc", *_COMPILE, "shop.mjs"]
+    ran = subprocess.run(compiler, cwd=project_folder, check=False, capture_output=True, text=True)
     return ran.returncode, ran.stdout
 
 
-def test_the_example_says_what_the_generated_types_say(typed: Path) -> None:
+def test_node_example_type_checks_against_the_generated_types(project_folder: Path) -> None:
     program = EXAMPLE.read_text(encoding="utf-8")
-    assert _type_check(typed, program) == (0, "")
-    exit_code, said = _type_check(typed, program.replace('buyer_id: "b-7"', 'buyer: "b-7"'))
+    assert _type_check(project_folder, program) == (0, "")
+    exit_code, output = _type_check(project_folder, program.replace('buyer_id: "b-7"', 'buyer: "b-7"'))
     assert exit_code != 0, "the types do judge"
-    assert "'buyer' does not exist" in said
-    assert len(list((typed / "events").iterdir())) == len(list((CHECKOUT / "docs" / "schemas").iterdir()))
+    assert "'buyer' does not exist" in output
+    assert len(list((project_folder / "events").iterdir())) == len(
+        list((CHECKOUT / "docs" / "schemas").iterdir())
+    )

@@ -54,7 +54,7 @@ def test_replayed_events_keep_their_ids_and_verify(
     assert ids == {str(emitted.event_id) for emitted in harness.emitted}
 
 
-def test_a_shop_without_its_queue_stops_the_replay_and_says_so(
+def test_replay_fails_with_an_error_if_the_shops_queue_is_missing(
     set_up: Holdfast, harness: Harness, broker_url: str
 ) -> None:
     shop = harness.a_shop()

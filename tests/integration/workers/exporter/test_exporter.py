@@ -38,10 +38,8 @@ def test_every_gauge_can_be_read(engine: Engine, harness: Harness) -> None:
         assert {family.name for family in read_gauges(connection)} == {gauge.name for gauge in GAUGES}
 
 
-def test_a_withdrawable_balance_that_its_postings_do_not_explain_shows(
-    engine: Engine, harness: Harness
-) -> None:
-    """The gauge that must be 0: it says so here, and by how much where a row was changed by hand."""
+def test_imbalance_gauge_shows_a_balance_without_matching_postings(engine: Engine, harness: Harness) -> None:
+    """The gauge is normally 0. After a row is changed by hand, it shows the difference."""
     assert set(values(engine, "holdfast_ledger_imbalance_minor").values()) <= {0.0}
     with engine.connect() as connection:
         changing = connection.begin()
@@ -73,7 +71,7 @@ def test_a_hold_that_waits_for_its_exposure_limit_is_not_overdue(engine: Engine,
     assert values(engine, "holdfast_oldest_due_hold_seconds")[()] >= 3_600
 
 
-def test_a_viewer_reads_every_kind_of_the_to_do_list(engine, harness):
+def test_viewer_role_can_read_every_kind_of_todo_item(engine, harness):
     """If a new kind fails here, grant its columns to `viewer` in infra/postgres/roles.py."""
     with engine.connect() as connection:
         grant_roles(connection)
@@ -88,7 +86,7 @@ def test_a_viewer_reads_every_kind_of_the_to_do_list(engine, harness):
     assert oldest["failed_audit"] >= 7_200
 
 
-def test_only_a_full_audit_that_passes_resets_its_age(engine, harness):
+def test_full_audit_age_is_reset_only_by_a_passing_audit(engine, harness):
     harness.execute("SELECT note_full_audit(0, true)")
     with engine.connect() as connection:
         [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_full_audit_age_seconds"]
@@ -100,7 +98,7 @@ def test_only_a_full_audit_that_passes_resets_its_age(engine, harness):
             assert sample.value // 3_600 == hours
 
 
-def test_abandoned_orders_are_no_alert_until_a_shops_credits_stop(engine, harness):
+def test_shop_is_flagged_only_for_many_unpaid_orders_without_any_credit(engine, harness):
     shop = harness.a_shop()
 
     def order(*, days_overdue, is_paid=False):
@@ -119,7 +117,7 @@ def test_abandoned_orders_are_no_alert_until_a_shops_credits_stop(engine, harnes
     assert values(engine, "holdfast_holds_due_without_credit")[()] >= 22
 
 
-def test_the_rollup_ages_while_a_long_transaction_holds_it_back(engine: Engine, harness: Harness) -> None:
+def test_rollup_age_grows_while_a_long_transaction_blocks_it(engine: Engine, harness: Harness) -> None:
     def age_after_rollup() -> float:
         harness.execute("UPDATE seal SET sealed_at = sealed_at - interval '1 hour'")
         wait_for_autovacuum(engine)
@@ -176,12 +174,14 @@ def wait_for(url: str, status: int) -> str:
     return answer[1]
 
 
-def test_it_serves_its_last_reading_and_says_when_it_is_old(exporter: str, engine: Engine) -> None:
+def test_exporter_with_stale_data_serves_its_last_metrics_but_is_unready(
+    exporter: str, engine: Engine
+) -> None:
     wait_for(f"{exporter}/readyz", 200)
     families = {family.name for family in text_string_to_metric_families(ask(f"{exporter}/metrics")[1])}
     assert {*(gauge.name for gauge in GAUGES), *TODO_GAUGES} <= families
     with engine.connect() as locking:
-        # Nobody can read what every reading needs: as good as away, and over when this transaction is.
+        # Every reading needs this table, so the lock acts as an outage until this transaction ends.
         locking.execute(text("LOCK TABLE seal IN ACCESS EXCLUSIVE MODE"))
         assert "old" in wait_for(f"{exporter}/readyz", 503)
         assert ask(f"{exporter}/livez")[0] == 200

@@ -1,4 +1,4 @@
-"""What the alerts read while operators bank by hand: a weekend is no wait, and a business day is one."""
+"""The wait gauges for manual banking count business days, and skip weekends and holidays."""
 
 from datetime import UTC, date, datetime
 from zoneinfo import ZoneInfo
@@ -48,7 +48,7 @@ def gauges(connector, monkeypatch):
     return read
 
 
-def test_the_gauges_are_absent_without_the_profile_key(connector, gauges):
+def test_manual_banking_gauges_are_absent_unless_the_profile_enables_it(connector, gauges):
     switch(connector, by_hand=False)
     connector.pay("w-1")
     found = gauges(at(14, 9))
@@ -56,9 +56,7 @@ def test_the_gauges_are_absent_without_the_profile_key(connector, gauges):
     assert found["holdfast_todo_items", "payments_to_take"] == 0
 
 
-def test_a_payment_of_friday_afternoon_has_waited_a_business_day_on_monday_afternoon(
-    connector, harness, gauges
-):
+def test_payment_wait_skips_the_weekend(connector, harness, gauges):
     connector.pay("w-1")
     harness.execute("UPDATE connector.transfers SET accepted_at = :at", at=at(11, 16))
     wait = ("holdfast_by_hand_wait_seconds", "payments")
@@ -68,7 +66,7 @@ def test_a_payment_of_friday_afternoon_has_waited_a_business_day_on_monday_after
     assert gauges(at(14, 17))[wait] == 0
 
 
-def test_an_added_export_waits_under_its_own_alert_and_other_proposals_in_business_days(harness, gauges):
+def test_export_approvals_and_other_proposals_have_separate_business_time_gauges(harness, gauges):
     for command, proposed_at in (("bank files add", at(11, 10)), ("clawback add", at(12, 10))):
         harness.execute(
             """INSERT INTO proposals (command, content, why, as_json, state, proposed_by, proposed_login,
@@ -82,7 +80,7 @@ def test_an_added_export_waits_under_its_own_alert_and_other_proposals_in_busine
     assert found["holdfast_todo_oldest_business_seconds", "proposals"] == 2 * HOUR
 
 
-def test_fridays_export_has_waited_a_business_day_when_monday_ends(connector, harness, gauges):
+def test_wait_for_fridays_export_counts_from_monday(connector, harness, gauges):
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
     harness.execute(
         """INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)
@@ -102,7 +100,7 @@ def test_fridays_export_has_waited_a_business_day_when_monday_ends(connector, ha
     assert gauges(at(15, 1))[wait] == 25 * HOUR
 
 
-def test_a_missing_statement_of_the_day_before_easter_is_not_overdue_on_tuesday(connector, monkeypatch):
+def test_missing_statement_age_skips_the_easter_holidays(connector, monkeypatch):
     thursday = datetime(2026, 4, 2, tzinfo=UTC)
     monkeypatch.setattr(by_hand, "read_now", lambda _connection: datetime(2026, 4, 7, 7, tzinfo=UTC))
     tasks = {TaskKind.MISSING_STATEMENTS: Task(TaskKind.MISSING_STATEMENTS, 1, thursday)}
@@ -113,7 +111,7 @@ def test_a_missing_statement_of_the_day_before_easter_is_not_overdue_on_tuesday(
 
 
 @pytest.mark.parametrize(("now", "unanswered"), [(at(14, 9), 0), (at(15, 23), 0), (at(16, 1), 1)])
-def test_a_taken_file_is_unanswered_two_business_days_after_its_execution_day(
+def test_downloaded_file_counts_as_unanswered_two_business_days_after_execution(
     connector, harness, now, unanswered
 ):
     connector.pay("w-1")
@@ -128,7 +126,7 @@ def test_a_taken_file_is_unanswered_two_business_days_after_its_execution_day(
     assert REGISTRY.get_sample_value("holdfast_bank_files_unanswered") == unanswered
 
 
-def test_the_days_after_the_last_export_are_no_break_but_a_skipped_day_is(connector):
+def test_gap_between_exports_is_reported_but_days_after_the_last_are_not(connector):
     def exported(*days):
         balances = {"opening_minor": 0, "closing_minor": 0, "net_minor": 0}
         row = {"account": "A", "currency": "EUR", "sequence": None, "page": 1, **balances}

@@ -19,7 +19,7 @@ from tests.workflow_support.passkeys import Device
 from workers.payout.worker import requests_by_purpose
 
 
-def _new_workers(harness: Harness) -> None:
+def _reload_keys(harness: Harness) -> None:
     """Make the harness reload its keys, as a worker does within a second."""
     harness.keys = KeyStore(harness.engine, harness.vault, cache_seconds=0.001)
     requests = requests_by_purpose(harness.vault, cooling_off_seconds=86_400)
@@ -32,7 +32,7 @@ def _public(harness: Harness, use: str) -> list[dict[str, str]]:
         return [key for key in find_own_public_keys(connection)["keys"] if key["use"] == use]
 
 
-def test_what_is_sealed_to_an_old_key_is_opened_until_that_expires(
+def test_request_sealed_to_an_old_key_is_accepted_until_it_expires(
     set_up: Holdfast, harness: Harness
 ) -> None:
     before = harness.platform(harness.a_shop())
@@ -42,12 +42,12 @@ def test_what_is_sealed_to_an_old_key_is_opened_until_that_expires(
     old = rotated.json["enc"]["old"][0]
     new = rotated.json["enc"]["kid"]
     assert [key["kid"] for key in _public(harness, "enc")] == [new, old], "the newest is offered first"
-    _new_workers(harness)
+    _reload_keys(harness)
     after = SellersPlatform(before.shop, _public(harness, "enc")[0])
     for platform in (before, after):
         assert harness.seller_withdraws(platform.withdraws(seller, 10))[0].type == "withdrawal.accepted"
     harness.execute("UPDATE holdfast_keys SET not_after = clock_timestamp() WHERE kid = :old", old=old)
-    _new_workers(harness)
+    _reload_keys(harness)
     emitted = harness.seller_withdraws(before.withdraws(seller, 10))
     assert (emitted[0].type, emitted[0].data["reason"]) == ("withdrawal.rejected", "invalid_data")
     assert harness.seller_withdraws(after.withdraws(seller, 10))[0].type == "withdrawal.accepted"
@@ -57,7 +57,7 @@ def test_what_is_sealed_to_an_old_key_is_opened_until_that_expires(
     assert (action.operator, action.reason) == ("ada", "yearly")
 
 
-def test_a_request_that_waited_while_its_key_ended_is_refused_and_is_no_wrong_password(
+def test_queued_request_whose_key_expired_is_refused_without_counting_a_failure(
     set_up: Holdfast, harness: Harness
 ) -> None:
     platform = harness.platform(harness.a_shop())
@@ -65,7 +65,7 @@ def test_a_request_that_waited_while_its_key_ended_is_refused_and_is_no_wrong_pa
     harness.execute("UPDATE sellers SET failed_attempts = 4 WHERE seller_id = :s", s=seller)
     harness.book_withdrawals(platform.withdraws(seller, 10))
     assert set_up("keys", "rotate", "--use", "enc", "--overlap-hours", "0", "--why", "stolen").exit_code == 0
-    _new_workers(harness)
+    _reload_keys(harness)
     harness.run()
     assert harness.emitted[-1].data["reason"] == "invalid_data"
     [row] = harness.execute(
@@ -74,7 +74,7 @@ def test_a_request_that_waited_while_its_key_ended_is_refused_and_is_no_wrong_pa
     assert tuple(row) == (4, None, False)
 
 
-def test_keys_are_listed_with_the_time_at_which_they_end(set_up: Holdfast, harness: Harness) -> None:
+def test_key_list_shows_the_expiry_of_rotated_keys(set_up: Holdfast, harness: Harness) -> None:
     assert set_up("keys", "rotate", "--why", "yearly").exit_code == 0
     listed = set_up("keys", "list", "--json").json
     for use in ("enc", "sig"):
@@ -87,7 +87,7 @@ def test_keys_are_listed_with_the_time_at_which_they_end(set_up: Holdfast, harne
     assert set_up("keys", "list").exit_code == 0
 
 
-def test_a_key_that_was_stolen_ends_at_once(set_up: Holdfast, harness: Harness) -> None:
+def test_rotation_without_overlap_ends_the_old_keys_at_once(set_up: Holdfast, harness: Harness) -> None:
     stolen = {key["kid"] for use in ("enc", "sig") for key in _public(harness, use)}
     assert set_up("keys", "rotate", "--overlap-hours", "0", "--why", "stolen").exit_code == 0
     left = [key["kid"] for use in ("enc", "sig") for key in _public(harness, use)]
@@ -95,11 +95,9 @@ def test_a_key_that_was_stolen_ends_at_once(set_up: Holdfast, harness: Harness) 
     assert not stolen & set(left)
 
 
-def test_while_signing_keys_overlap_events_carry_a_signature_by_each(
-    set_up: Holdfast, harness: Harness
-) -> None:
+def test_events_are_signed_by_both_keys_during_an_overlap(set_up: Holdfast, harness: Harness) -> None:
     assert set_up("keys", "rotate", "--use", "sig", "--why", "yearly").exit_code == 0
-    _new_workers(harness)
+    _reload_keys(harness)
     headers = harness.keys.signer().headers("e-1", b"{}", datetime.now(UTC))
     signatures = headers[SIGNATURE_HEADER].split(" ")
     content = f"e-1.{headers['webhook-timestamp']}.{{}}".encode()
@@ -113,7 +111,7 @@ def test_while_signing_keys_overlap_events_carry_a_signature_by_each(
 
 
 @pytest.mark.typed_names
-def test_everything_moves_to_a_new_encryption_key_while_the_old_one_still_reads(
+def test_reencrypt_moves_all_secrets_to_the_new_encryption_key(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     platform = harness.platform(harness.a_shop())
@@ -145,7 +143,7 @@ def test_everything_moves_to_a_new_encryption_key_while_the_old_one_still_reads(
     # The old key is taken away: everything opens with the new one alone, and only with that.
     monkeypatch.delenv("HOLDFAST_OLD_ENCRYPTION_KEYS")
     harness.vault = Vault(new_key)
-    _new_workers(harness)
+    _reload_keys(harness)
     sender = harness.keys.sender("shop", shop)
     assert sender is not None
     assert {key.scheme for key in sender.keys} == {"v1", "v1a"}

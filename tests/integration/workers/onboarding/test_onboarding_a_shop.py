@@ -21,7 +21,7 @@ def test_a_shop_is_registered_at_once_with_its_key_and_webhook(set_up, tmp_path)
 
 
 @pytest.fixture
-def local(set_up, tmp_path, monkeypatch):
+def cli(set_up, tmp_path, monkeypatch):
     """The command line in a shell that has sourced a local installation's variables."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SHOP_BROKER_URL", "amqp://shops:secret@unused.invalid/")
@@ -30,63 +30,61 @@ def local(set_up, tmp_path, monkeypatch):
     return set_up
 
 
-def test_a_local_shop_needs_no_option_and_keeps_its_queue(local, tmp_path):
-    ran = local("shop", "create", "cedar-of-lebanon")
+def test_local_shop_is_created_with_defaults_and_keeps_its_queue(cli, tmp_path):
+    ran = cli("shop", "create", "cedar-of-lebanon")
     file = tmp_path / "cedar-of-lebanon.holdfast.json"
     assert ran.exit_code == 0, ran.err
     assert "warning" not in ran.err, ran.err
-    for words in ("7 days after the buyer's transfer", "several that add up", "14 days", "--return-limit"):
-        assert words in ran.out
+    for phrase in ("7 days after the buyer's transfer", "several that add up", "14 days", "--return-limit"):
+        assert phrase in ran.out
     content = json.loads(file.read_text())
     assert (content["reference_prefix"], file.stat().st_mode & 0o777) == ("CEDAROFL", 0o600)
     for name, is_bearer in (("api_key", True), ("signing_key", False)):
-        found = local(
-            "shop", "key", "list", content["shop"], "--matching", "-", "--json", stdin=content[name]
-        )
+        found = cli("shop", "key", "list", content["shop"], "--matching", "-", "--json", stdin=content[name])
         assert [key["is_bearer"] for key in found.json] == [is_bearer]
         assert content[name] not in ran.out + ran.err
-    assert "is already registered" in local("shop", "create", content["shop"]).err
+    assert "is already registered" in cli("shop", "create", content["shop"]).err
     assert json.loads(file.read_text()) == content
-    assert "no more answers" in local("shop", "webhook", "set", content["shop"], "--discard").err
+    assert "no more answers" in cli("shop", "webhook", "set", content["shop"], "--discard").err
 
 
-def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, tmp_path):
+def test_options_override_the_recommended_terms_and_an_update_keeps_them(cli, tmp_path):
     options = ("--http", "--no-accept-overpayments", "--unpaid-days", "0", "--scheduled-payouts")
-    ran = local("shop", "create", "fir", *options, "--json")
+    ran = cli("shop", "create", "fir", *options, "--json")
     assert ran.json["webhook"]["discard"] is True
     assert "warning" not in ran.err
     assert "broker_url" not in json.loads((tmp_path / "fir.holdfast.json").read_text())
-    terms = local("shop", "update", "fir", "--fee-bps", "30", "--json").json
+    terms = cli("shop", "update", "fir", "--fee-bps", "30", "--json").json
     assert (terms["fee_bps"], terms["period_starts"]) == (30, "funding")
     assert not terms.get("accept_overpayments")
     assert not terms.get("unpaid_days")
 
 
-def test_a_new_shop_can_require_passkeys(local, harness):
-    ran = local("shop", "create", "rowan", "--require-passkey")
+def test_a_new_shop_can_require_passkeys(cli, harness):
+    ran = cli("shop", "create", "rowan", "--require-passkey")
     other = harness.a_shop()
     assert "only with a passkey" in ran.out, ran.err
     assert "warning" not in ran.err, ran.err
-    listed = {row["shop"]: row for row in local("shop", "list", "--json").json}
+    listed = {row["shop"]: row for row in cli("shop", "list", "--json").json}
     assert listed["rowan"]["require_passkey"] is True
     assert "require_passkey" not in listed[other]
 
 
-def test_a_refused_shop_leaves_nothing_behind(local, harness, tmp_path, monkeypatch):
+def test_a_refused_shop_leaves_nothing_behind(cli, harness, tmp_path, monkeypatch):
     harness.a_shop(prefix="OAK")
-    shops = local("shop", "list", "--json").json
-    assert "is not registered" in local("shop", "update", "pine", "--fee-bps", "30").err
+    shops = cli("shop", "list", "--json").json
+    assert "is not registered" in cli("shop", "update", "pine", "--fee-bps", "30").err
     for shop in ("oakland", "rf12"):
-        assert "give --reference-prefix" in local("shop", "create", shop).err
+        assert "give --reference-prefix" in cli("shop", "create", shop).err
     monkeypatch.delenv("SHOP_BROKER_URL")
-    assert "--broker-url or --http" in local("shop", "create", "pine").err
+    assert "--broker-url or --http" in cli("shop", "create", "pine").err
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
-    assert "--ed25519" in local("shop", "create", "pine", "--http").err
-    assert local("shop", "list", "--json").json == shops
+    assert "--ed25519" in cli("shop", "create", "pine", "--http").err
+    assert cli("shop", "list", "--json").json == shops
     assert list(tmp_path.glob("*.json")) == []
 
 
-def test_add_warns_only_of_a_period_from_payment_that_nobody_asked_for(local):
-    assert "no time to object" in local("shop", "add", "yew", "--reference-prefix", "YEW").err
-    assert local("shop", "add", "yew", "--fee-bps", "30").err == ""
-    assert local("shop", "add", "elm", "--reference-prefix", "ELM", "--period-starts", "payment").err == ""
+def test_add_warns_only_when_the_period_starts_at_payment_by_default(cli):
+    assert "no time to object" in cli("shop", "add", "yew", "--reference-prefix", "YEW").err
+    assert cli("shop", "add", "yew", "--fee-bps", "30").err == ""
+    assert cli("shop", "add", "elm", "--reference-prefix", "ELM", "--period-starts", "payment").err == ""

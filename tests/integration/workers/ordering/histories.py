@@ -102,7 +102,7 @@ class History:
     def add(self, event, label=None):
         if event.data.AGENT and event.data.seller_id == ON_THE_PAGE:
             event = by_agent(event)
-            if not any(event.is_agent for event in self.bursts[-1]):
+            if not any(earlier.is_agent for earlier in self.bursts[-1]):
                 self.add(link_requested(self.shop, ON_THE_PAGE))
         self.bursts[-1].append(event)
         self.labels[event.envelope.id] = label or event.envelope.type

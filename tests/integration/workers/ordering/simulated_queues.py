@@ -49,7 +49,7 @@ class Message:
 
 
 class PromptQueues:
-    """Handles each message at once, with all that follows from it. Nothing ever waits for a watermark."""
+    """Handles each message and its follow-up work at once. Nothing ever waits for a watermark."""
 
     def __init__(self, engine, clock):
         self.harness = Harness(engine)

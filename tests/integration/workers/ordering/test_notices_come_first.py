@@ -22,7 +22,7 @@ def open_dispute(shop, order):
 
 
 def fail(harness, event):
-    """As after a failed attempt, or for a dead letter."""
+    """Record the event as failed, as a failed attempt or a dead letter does."""
     with harness.engine.begin() as connection:
         record_failure(connection, [event])
 
@@ -44,7 +44,7 @@ def test_a_notice_in_a_backlog_freezes_a_hold_that_is_due(harness, shop):
 
 
 @pytest.mark.parametrize("precedes_its_order", [False, True])
-def test_a_failed_notice_blocks_the_release_of_its_own_order_only(harness, shop, precedes_its_order):
+def test_failed_notice_blocks_the_release_of_its_own_order_only(harness, shop, precedes_its_order):
     order = shop.order_data(splits=CART)
     other = shop.order(splits={"c": 100})
     notice = open_dispute(shop, order)
@@ -75,7 +75,7 @@ def test_a_failed_notice_of_another_shop_blocks_nothing(harness, shop):
     retry(harness, foreign)
 
 
-def test_a_notice_before_its_order_freezes_even_if_the_release_overtakes_its_command(harness, shop):
+def test_early_notice_freezes_the_hold_even_if_the_release_overtakes_it(harness, shop):
     order = shop.order_data(splits=CART)
     harness.send_buyer_requests(open_dispute(shop, order))
     receive_orders(harness.transactions, [order_paid(shop.id, order)])
@@ -93,7 +93,7 @@ def test_a_notice_before_its_order_freezes_even_if_the_release_overtakes_its_com
 
 
 @pytest.mark.parametrize("has_failed", [False, True])
-def test_a_withdrawal_waits_for_a_notice_that_moves_a_chargeback_to_its_seller(harness, shop, has_failed):
+def test_withdrawal_waits_for_a_notice_that_charges_its_seller(harness, shop, has_failed):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.release(order)

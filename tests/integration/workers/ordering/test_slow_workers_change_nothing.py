@@ -219,8 +219,8 @@ def describe(history, differences):
             data = {name: value for name, value in event.envelope.data.items() if name not in _NOISE}
             lines.append(f"  {number} {event.envelope.id} {history.labels[event.envelope.id]} {data}")
     lines += [
-        f"  {key[1:]}: prompt {outcomes[0]}, slow {outcomes[1]}"
-        for key, outcomes in differences.items()
+        f"  {key[1:]}: prompt {pair[0]}, slow {pair[1]}"
+        for key, pair in differences.items()
         if key[0] == history.shop
     ]
     return "\n".join(lines)
@@ -245,8 +245,8 @@ def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, 
             for answer in outcome
         )
         changed.update(
-            f"{key[1]}: {outcomes[0]} became {outcomes[1]}"
-            for key, outcomes in differences.items()
+            f"{key[1]}: {pair[0]} became {pair[1]}"
+            for key, pair in differences.items()
             if key[1] not in _STATE
         )
         shops = {shop for shop, _, _ in differences}

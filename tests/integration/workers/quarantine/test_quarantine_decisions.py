@@ -25,7 +25,7 @@ def actions(engine: Engine, why: str) -> list[tuple[str, str, str]]:
         return [tuple(row) for row in found]
 
 
-def test_a_message_is_listed_and_shown_as_it_came(set_up: Holdfast, engine: Engine) -> None:
+def test_quarantined_message_is_listed_and_shown_unchanged(set_up: Holdfast, engine: Engine) -> None:
     text_message = a_message()
     raw_message = a_message(body=b"\xff\x00")
     record(engine, text_message, text_message, raw_message)
@@ -39,7 +39,7 @@ def test_a_message_is_listed_and_shown_as_it_came(set_up: Holdfast, engine: Engi
     assert set_up("quarantine", "show", str(raw.record_id)).exit_code == 0
 
 
-def test_a_replayed_message_arrives_where_it_came_from_and_is_closed(
+def test_replayed_message_reaches_its_original_queue_and_is_closed(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     message = a_message()
@@ -85,7 +85,7 @@ def test_a_dead_letter_goes_back_to_its_work_queue(set_up: Holdfast, engine: Eng
     assert "holdfast-attempt" not in properties.headers
 
 
-def test_a_reason_is_replayed_in_bulk_beyond_one_page(
+def test_bulk_replay_by_reason_covers_more_than_one_page(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     reason = fresh("reason")
@@ -105,7 +105,7 @@ def test_a_reason_is_replayed_in_bulk_beyond_one_page(
     assert nothing.json["replayed"] == 0
 
 
-def test_a_discarded_message_stays_on_record_and_closed(set_up: Holdfast, engine: Engine) -> None:
+def test_discarded_message_stays_discarded_when_it_arrives_again(set_up: Holdfast, engine: Engine) -> None:
     message = a_message()
     why = fresh("why")
     record(engine, message)
@@ -139,7 +139,7 @@ def test_message_that_the_broker_refuses_stays_open(
     make_vhost: Callable[[], str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A vhost without our exchanges: nothing is lost, and the operator is told."""
+    """The vhost lacks our exchanges. Nothing is lost, and the operator gets an error."""
     message = a_message()
     why = fresh("why")
     record(engine, message)
@@ -152,7 +152,7 @@ def test_message_that_the_broker_refuses_stays_open(
     assert actions(engine, why) == []
 
 
-def test_a_message_that_cannot_be_replayed_does_not_hold_up_the_others(
+def test_unreplayable_message_does_not_block_the_others(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     reason = fresh("reason")
@@ -167,7 +167,9 @@ def test_a_message_that_cannot_be_replayed_does_not_hold_up_the_others(
     assert sorted(row.state for row in rows(engine, reason)) == ["open", "open", "replayed"]
 
 
-def test_hostile_details_stay_on_their_line(set_up: Holdfast, engine: Engine) -> None:
+def test_hostile_details_cannot_inject_lines_or_escapes_into_the_output(
+    set_up: Holdfast, engine: Engine
+) -> None:
     message = a_message(detail="first\n\x1b[2Jsecond", headers={"webhook-id": "[bold]x\r\nforged"})
     record(engine, message)
     [row] = rows(engine, message.reason)

@@ -1,4 +1,4 @@
-"""A shop that does not read its events delays nobody, and what waits for it does not grow without bound."""
+"""A shop that does not read its events delays no other, and its outbox backlog is bounded."""
 
 import json
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ BACKLOG = 4_000
 
 
 @dataclass
-class Counting:
+class RecordingPublisher:
     """A real publisher that notes what it was asked to publish."""
 
     publisher: Publisher
@@ -41,11 +41,11 @@ class Counting:
 
 @dataclass
 class Relay:
-    """As much of a relay's process as publishing takes, and shops whose queues hold one message."""
+    """The parts of a relay that publishing needs, and shops whose queues hold one message."""
 
     process: Any
     engine: Engine
-    publisher: Counting
+    publisher: RecordingPublisher
     channel: Any
 
     def a_shop(self, *, full: bool) -> str:
@@ -57,8 +57,8 @@ class Relay:
             self.channel.basic_publish("", f"events.{shop}", b"{}")
         return shop
 
-    def is_told(self, shop: str, number: int, *, minutes_ago: int = 60) -> None:
-        """Have events wait in the outbox, one a row."""
+    def add_events(self, shop: str, number: int, *, minutes_ago: int = 60) -> None:
+        """Add events to the outbox, one per row."""
         with self.engine.begin() as connection:
             connection.execute(
                 text("""
@@ -92,14 +92,14 @@ class Relay:
                 text("UPDATE outbox SET next_attempt_at = clock_timestamp() WHERE published_at IS NULL")
             )
 
-    def heard(self, shop: str) -> set[str]:
+    def received_event_ids(self, shop: str) -> set[str]:
         ids: set[str] = set()
         while True:
             method, _, body = self.channel.basic_get(f"events.{shop}", auto_ack=True)
             if method is None:
                 return ids
-            said = json.loads(body)
-            ids |= {event["id"] for event in (said if isinstance(said, list) else [said]) if event}
+            content = json.loads(body)
+            ids |= {event["id"] for event in (content if isinstance(content, list) else [content]) if event}
 
 
 @pytest.fixture
@@ -108,7 +108,7 @@ def relay(database_url: str, broker_url: str) -> Iterator[Relay]:
     engine = create_engine(database_url.replace("postgresql://", "postgresql+psycopg://"))
     with engine.begin() as connection:
         connection.execute(text("TRUNCATE outbox, full_queues, set_aside_events"))
-    counting = Counting(Publisher(broker_url))
+    counting = RecordingPublisher(Publisher(broker_url))
     signer = Signer([Ed25519PrivateKey.generate()])
     outbox = OutboxPublisher(
         engine,
@@ -140,9 +140,9 @@ def relay(database_url: str, broker_url: str) -> Iterator[Relay]:
     engine.dispose()
 
 
-def test_a_command_does_not_wait_for_a_full_queue_however_many_events_are_older(relay: Relay) -> None:
-    """4,000 rows for a full queue made an approved withdrawal wait for 15 s."""
-    relay.is_told(relay.a_shop(full=True), BACKLOG)
+def test_command_is_not_delayed_by_older_events_for_a_full_queue(relay: Relay) -> None:
+    """Trying 4,000 rows for a full queue first would delay an approved withdrawal by about 15 s."""
+    relay.add_events(relay.a_shop(full=True), BACKLOG)
     with relay.engine.begin() as connection:
         connection.execute(
             text("""
@@ -154,11 +154,11 @@ def test_a_command_does_not_wait_for_a_full_queue_however_many_events_are_older(
     assert len(relay.publisher.asked) == 1
 
 
-def test_shops_take_turns_and_a_full_queue_is_probed_with_one_message(relay: Relay) -> None:
+def test_full_queue_gets_one_probe_and_delays_no_other_shop(relay: Relay) -> None:
     full = relay.a_shop(full=True)
     reads = relay.a_shop(full=False)
-    relay.is_told(full, BACKLOG)
-    relay.is_told(reads, 10, minutes_ago=1)
+    relay.add_events(full, BACKLOG)
+    relay.add_events(reads, 10, minutes_ago=1)
     assert publish_events(relay.process) == 10
     assert relay.waiting(reads) == 0
     tried = relay.publisher.events_of(full)
@@ -173,7 +173,7 @@ def test_shops_take_turns_and_a_full_queue_is_probed_with_one_message(relay: Rel
 
 def test_shops_backlog_is_bounded_and_fully_delivered_when_it_reads(relay: Relay) -> None:
     shop = relay.a_shop(full=True)
-    relay.is_told(shop, 400)
+    relay.add_events(shop, 400)
     publish_events(relay.process)
     tidy(relay.process)
     assert relay.waiting(shop) == MOST
@@ -190,7 +190,7 @@ def test_shops_backlog_is_bounded_and_fully_delivered_when_it_reads(relay: Relay
     for _ in range(20):
         relay.let_probes_be_due()
         publish_events(relay.process)
-    assert relay.heard(shop) == everything
+    assert relay.received_event_ids(shop) == everything
     assert relay.waiting(shop) == 0
     with relay.engine.connect() as connection:
         left = connection.execute(text("SELECT count(*) FROM set_aside_events")).scalar_one()

@@ -17,7 +17,7 @@ BACKLOG = 60
 
 @pytest.fixture
 def backlog(engine: Engine, harness: Harness) -> Iterator[list[int]]:
-    """Rows of a day in which no relay ran, in the order of their age."""
+    """Outbox rows left over from a day without a relay, oldest first."""
     harness.execute("DELETE FROM outbox")
     published_by_nobody = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=0)
     for _ in range(BACKLOG):
@@ -47,7 +47,7 @@ def test_relay_catches_up_oldest_first_after_a_day_of_downtime(engine: Engine, b
 
 
 @pytest.mark.parametrize(("due_in", "is_left_over"), [("-1 s", True), ("50 s", False), ("1 day", True)])
-def test_only_a_row_within_its_grace_is_nothing_for_a_relay(
+def test_unpublished_row_is_left_over_unless_within_its_grace_period(
     engine: Engine, harness: Harness, backlog: list[int], due_in: str, *, is_left_over: bool
 ) -> None:
     harness.execute(f"UPDATE outbox SET next_attempt_at = clock_timestamp() + interval '{due_in}'")
@@ -58,7 +58,7 @@ def test_only_a_row_within_its_grace_is_nothing_for_a_relay(
 
 
 @pytest.mark.usefixtures("backlog")
-def test_a_long_transaction_keeps_the_grace_to_publish_its_own_rows(engine: Engine, harness: Harness) -> None:
+def test_grace_period_starts_at_the_end_of_a_long_transaction(engine: Engine, harness: Harness) -> None:
     """Otherwise the relay publishes them too, and shops get the events of every large batch twice."""
     harness.execute("DELETE FROM outbox")
     with Transactions(engine, after_commit=lambda _rows: None, grace_seconds=60).begin() as work:
@@ -67,7 +67,7 @@ def test_a_long_transaction_keeps_the_grace_to_publish_its_own_rows(engine: Engi
     assert harness.value("SELECT extract(epoch FROM next_attempt_at - created_at) FROM outbox") >= 60.2
 
 
-def test_relays_side_by_side_share_a_backlog_without_meeting(engine: Engine, backlog: list[int]) -> None:
+def test_concurrent_relays_lease_disjoint_rows(engine: Engine, backlog: list[int]) -> None:
     shares = side_by_side(*[lambda: lease(engine, 15)] * 4)
     taken = [id_ for share in shares for id_ in share]
     assert len(taken) == len(set(taken))

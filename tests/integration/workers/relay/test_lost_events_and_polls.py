@@ -60,7 +60,7 @@ def resent_after(harness, seconds, *, find_empty=list):
     return sent
 
 
-def kept(harness):
+def count_pending_after_cleanup(harness):
     with harness.engine.begin() as connection:
         delete_processed_events(connection)
         delete_finished_messages(connection)
@@ -75,15 +75,15 @@ def test_a_retried_event_is_resent_until_it_is_answered(harness, ingress, order)
     assert (again.queue_name, again.exchange, again.attempt) == (order.queue_name, order.exchange, 6)
     assert resent_after(harness, 0) == []
     assert resent_after(harness, 16) == [again]
-    assert kept(harness) == 1
+    assert count_pending_after_cleanup(harness) == 1
     receive_orders(harness.transactions, ingress.authenticate(again))
     harness.run()
     assert [event.type for event in harness.emitted] == ["order.held"]
-    assert kept(harness) == 0
+    assert count_pending_after_cleanup(harness) == 0
     assert resent_after(harness, 3_600) == []
 
 
-def test_each_deferral_sets_a_new_time_and_a_replayed_event_stays_one(harness, ingress, order):
+def test_deferral_resets_the_resend_time_and_keeps_the_replay_exchange(harness, ingress, order):
     keep_failed(harness.engine, ingress, order)
     keep_deferred(harness.engine, [(replace(order, exchange=ROUTING_EXCHANGE), timedelta(seconds=60))])
     assert resent_after(harness, 60) == []
@@ -92,12 +92,12 @@ def test_each_deferral_sets_a_new_time_and_a_replayed_event_stays_one(harness, i
     assert len(ingress.authenticate(again)) == 1
 
 
-def test_a_dead_letter_is_left_to_operators(harness, ingress, order):
+def test_dead_lettered_event_is_not_resent(harness, ingress, order):
     keep_failed(harness.engine, ingress, order)
     dead = dead_letter_message(order, reason="gave up")
     record(harness.transactions, [received(dead_letter_queue(order.queue_name), dead)])
     assert resent_after(harness, 3_600) == []
-    assert kept(harness) == 0
+    assert count_pending_after_cleanup(harness) == 0
     assert harness.value("SELECT count(*) FROM pending_events") == 1
 
 
@@ -106,7 +106,7 @@ def test_a_sealed_message_is_kept_for_at_most_seven_days(harness, ingress, order
     keep_failed(harness.engine, ingress, order)
     week_ago = "UPDATE pending_messages SET is_sealed = :sealed, stored_at = stored_at - interval '7 days'"
     harness.execute(week_ago, sealed=is_sealed)
-    assert kept(harness) == left
+    assert count_pending_after_cleanup(harness) == left
 
 
 def test_the_gauge_measures_a_deferred_event_whose_queue_has_caught_up(harness, order):
@@ -119,7 +119,7 @@ def test_the_gauge_measures_a_deferred_event_whose_queue_has_caught_up(harness, 
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("polls", [0, 3, 6, 7, 9])
-def test_a_lost_poll_is_replaced_soon_after_its_time_and_keeps_its_back_off(make_harness, polls):
+def test_lost_bank_poll_is_replaced_and_keeps_its_backoff(make_harness, polls):
     bank = ScriptedBank(submit=[PENDING], find=[PENDING])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())

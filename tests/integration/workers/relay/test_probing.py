@@ -1,4 +1,4 @@
-"""Work waits only for what arrived before its moment, even if a queue is never empty."""
+"""Work waits only for messages that arrived before its cut-off time, even if a queue is never empty."""
 
 from contextlib import closing
 from datetime import timedelta
@@ -30,7 +30,7 @@ from workers.relay import probing
 QUEUE = "escrow.dispute"
 
 
-def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfinished_message(
+def test_watermark_advances_in_a_backlog_but_never_past_an_unfinished_message(
     broker_url, database_url, monkeypatch
 ):
     """RabbitMQ 4.3 delivers the probe after later default-priority messages (docs/internals/messaging.md)."""
@@ -83,10 +83,10 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
         assert depth(broker_url, QUEUE) > 20
 
 
-def test_a_replaced_consumer_is_not_awaited_but_the_dispute_that_it_requeued_is(
+def test_watermark_waits_for_a_message_that_a_replaced_consumer_requeued(
     make_vhost, database_url, monkeypatch
 ):
-    """The probes are those sent behind a backlog, which rely on leases alone."""
+    """The replaced consumer itself is not awaited. These are backlog probes, which rely on leases alone."""
     monkeypatch.setattr(queue_progress, "RETURN_SECONDS", 0)
     monkeypatch.setattr("infra.rabbitmq.session._REPLY_SECONDS", 30)
     url = make_vhost()
@@ -208,7 +208,7 @@ def flooded(make_vhost, database_url, monkeypatch):
         yield prober, probes_at
 
 
-def test_the_wait_for_the_quarantine_starts_again_after_a_pause(flooded):
+def test_quarantine_wait_restarts_after_a_pause(flooded):
     prober, probes_at = flooded
     assert not probes_at(0)
     assert [*map(probes_at, (60, 64, 68, 72))] == [False, False, False, True]
@@ -217,7 +217,7 @@ def test_the_wait_for_the_quarantine_starts_again_after_a_pause(flooded):
     assert [*map(probes_at, (3600, 3604, 3608, 3612))] == [False, False, False, True]
 
 
-def test_slow_rounds_do_not_prolong_the_wait_for_the_quarantine_for_ever(flooded):
+def test_quarantine_wait_expires_despite_slow_rounds(flooded):
     _, probes_at = flooded
     with capture_logs() as logs:
         assert [second for second in range(0, 42, 6) if probes_at(second)] == [18, 36]
@@ -226,7 +226,7 @@ def test_slow_rounds_do_not_prolong_the_wait_for_the_quarantine_for_ever(flooded
     assert by_event["work_waits_for_queue"]["quarantined"] == 1
 
 
-def test_failed_looks_do_not_restart_the_wait_for_the_quarantine(flooded, monkeypatch):
+def test_failed_depth_checks_do_not_restart_the_quarantine_wait(flooded, monkeypatch):
     prober, probes_at = flooded
     for second in (0, 4, 8):
         assert not probes_at(second)
@@ -236,7 +236,7 @@ def test_failed_looks_do_not_restart_the_wait_for_the_quarantine(flooded, monkey
     assert probes_at(12)
 
 
-def test_one_relay_probes_a_queue_until_its_watermark_stops(make_vhost, database_url, monkeypatch):
+def test_second_relay_probes_a_queue_only_when_its_watermark_stalls(make_vhost, database_url, monkeypatch):
     url = make_vhost()
     declaring.apply(url, DAY_SECONDS)
     settings = SimpleNamespace(broker_url=url, broker_requeue_seconds=140, publish_timeout_seconds=30)

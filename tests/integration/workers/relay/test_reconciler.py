@@ -24,15 +24,15 @@ from workers.relay.reconciler import sweep
 from workers.relay.store import find_unheld_payments
 
 
-def found(harness: Harness, *, grace_seconds: float = 0.0, full: tuple[str, ...] = ()) -> dict[str, int]:
-    """Sweep while these queues have messages waiting; return what was found of each kind."""
+def scan(harness: Harness, *, grace_seconds: float = 0.0, full: tuple[str, ...] = ()) -> dict[str, int]:
+    """Run the overdue scan while the `full` queues have a backlog. Return the count of each kind found."""
     emitted = sweep(
         harness.transactions, grace_seconds=grace_seconds, queue_depth=lambda queue: 1 if queue in full else 0
     )
     return {what: count for what, count in emitted.items() if count}
 
 
-def an_order_nobody_holds(harness: Harness, shop: str) -> None:
+def an_order_without_holds(harness: Harness, shop: str) -> None:
     payment.receive_orders(harness.transactions, [order_paid(shop, order_data(splits={"s-1": 100}))])
 
 
@@ -43,50 +43,50 @@ def a_due_hold_without_timer(harness: Harness, shop: str) -> None:
     harness.pass_protection(shop, data["order_id"])
 
 
-def a_password_nobody_checks(harness: Harness, shop: str) -> None:
+def an_unchecked_password(harness: Harness, shop: str) -> None:
     platform = harness.platform(shop)
     harness.book_withdrawals(platform.withdraws(harness.a_seller(platform, available=100), 100))
 
 
-def a_payout_nobody_sends(harness: Harness, shop: str) -> None:
-    a_password_nobody_checks(harness, shop)
+def an_unsent_payout(harness: Harness, shop: str) -> None:
+    an_unchecked_password(harness, shop)
     (check,) = harness.commands
     harness.commands = []
     harness.handle(check)
 
 
 LOST: list[tuple[Callable[[Harness, str], None], str, str, str]] = [
-    (an_order_nobody_holds, "unheld_payments", ESCROW_HOLD, "order.held"),
+    (an_order_without_holds, "unheld_payments", ESCROW_HOLD, "order.held"),
     (a_due_hold_without_timer, "overdue_holds", ESCROW_RELEASE, "hold.released"),
-    (a_password_nobody_checks, "resting_attempts", PAYOUT_PASSWORD, "withdrawal.accepted"),
-    (a_payout_nobody_sends, "resting_transfers", PAYOUT_BANK, "payout.settled"),
+    (an_unchecked_password, "resting_attempts", PAYOUT_PASSWORD, "withdrawal.accepted"),
+    (an_unsent_payout, "resting_transfers", PAYOUT_BANK, "payout.settled"),
 ]
 
 
 @pytest.mark.parametrize(("lose", "what", "queue", "event"), LOST, ids=[what for _, what, _, _ in LOST])
-def test_stuck_work_is_found_counted_and_resumed_through_the_same_code(
+def test_stuck_work_is_found_counted_and_resumed(
     harness: Harness, lose: Callable[[Harness, str], None], what: str, queue: str, event: str
 ) -> None:
     lose(harness, harness.a_shop())
     harness.commands = []
     harness.delayed = []
     harness.emitted = []
-    assert what not in found(harness, grace_seconds=60), "it is not late enough yet"
-    assert what not in found(harness, full=(queue,)), (
+    assert what not in scan(harness, grace_seconds=60), "it is not late enough yet"
+    assert what not in scan(harness, full=(queue,)), (
         "a queue that drains gets nothing more: it may be in there"
     )
     assert [row for row in harness.commands if row.queue == queue] == []
     harness.commands = []
     before = SWEPT.labels(what=what)._value.get()
-    assert found(harness)[what] == 1
+    assert scan(harness)[what] == 1
     assert SWEPT.labels(what=what)._value.get() == before + 1
     harness.run()
     assert event in [emitted.type for emitted in harness.emitted]
-    assert what not in found(harness)
+    assert what not in scan(harness)
 
 
-def test_a_failing_job_stops_neither_earlier_nor_later_ones(harness: Harness) -> None:
-    a_payout_nobody_sends(harness, harness.a_shop())
+def test_failing_scan_job_does_not_stop_the_other_jobs(harness: Harness) -> None:
+    an_unsent_payout(harness, harness.a_shop())
     harness.commands = []
     a_due_hold_without_timer(harness, harness.a_shop())
     harness.commands = []
@@ -95,7 +95,7 @@ def test_a_failing_job_stops_neither_earlier_nor_later_ones(harness: Harness) ->
     harness.execute("ALTER TABLE password_attempts RENAME counted_at TO renamed")
     try:
         with capture_logs() as logs, pytest.raises(ProgrammingError, match="counted_at"):
-            found(harness)
+            scan(harness)
     finally:
         harness.execute("ALTER TABLE password_attempts RENAME renamed TO counted_at")
     assert [line["job"] for line in logs if line["event"] == "sweep_job_failed"] == ["password_attempts"]
@@ -103,18 +103,18 @@ def test_a_failing_job_stops_neither_earlier_nor_later_ones(harness: Harness) ->
     assert {"hold.released", "payout.settled"} <= {emitted.type for emitted in harness.emitted}
 
 
-def test_a_hold_that_is_just_funded_or_re_enqueued_is_left_alone(harness: Harness) -> None:
-    """Its command may still be on its way: twice would be the beginning of a storm."""
+def test_recently_funded_or_resent_hold_is_not_resent(harness: Harness) -> None:
+    """Its command may still be in flight, and duplicates could flood the queue."""
     a_due_hold_without_timer(harness, harness.a_shop())
     harness.commands = []
     harness.execute(
         "UPDATE holds SET held_at = held_at - interval '1 minute',"
         " release_at = release_at - interval '1 minute' WHERE state = 'held'"
     )
-    assert found(harness, grace_seconds=15) == {}
+    assert scan(harness, grace_seconds=15) == {}
     harness.execute("UPDATE payments SET funded_at = funded_at - interval '1 minute'")
-    assert found(harness, grace_seconds=15) == {"overdue_holds": 1}
-    assert found(harness, grace_seconds=15) == {}
+    assert scan(harness, grace_seconds=15) == {"overdue_holds": 1}
+    assert scan(harness, grace_seconds=15) == {}
     harness.run()
 
 
@@ -138,7 +138,7 @@ def a_hold_that_is_a_minute_late(harness):
 
 def warnings_of_a_scan_that_resends(harness, hold_id):
     with capture_logs() as logs:
-        assert found(harness, grace_seconds=15) == {"overdue_holds": 1}
+        assert scan(harness, grace_seconds=15) == {"overdue_holds": 1}
     assert str(hold_id) in harness.commands[-1].arguments
     return [line["what"] for line in logs if line["event"] == "swept"]
 
@@ -156,7 +156,7 @@ def no_recent_release(harness):
         )
 
 
-def test_each_lost_release_is_warned_of_while_other_holds_are_released_on_time(harness, no_recent_release):
+def test_lost_release_causes_a_warning_while_other_releases_are_on_time(harness, no_recent_release):
     for _ in range(2):
         a_due_hold_without_timer(harness, shop := harness.a_shop())
         punctual = harness.value("SELECT hold_id FROM holds WHERE shop_id = :shop", shop=shop)
@@ -167,7 +167,7 @@ def test_each_lost_release_is_warned_of_while_other_holds_are_released_on_time(h
         harness.run()
 
 
-def test_a_late_release_whose_command_was_just_sent_is_resent_without_a_warning(harness, no_recent_release):
+def test_late_release_with_a_recent_command_is_resent_without_a_warning(harness, no_recent_release):
     """As when it has waited for a long statement, and a worker has just received it again."""
     hold_id = a_hold_that_is_a_minute_late(harness)
     send_release(harness, hold_id)
@@ -184,7 +184,7 @@ def test_a_late_release_is_resent_without_a_warning_while_workers_are_behind(har
     harness.run()
 
 
-def test_a_release_is_resent_and_warned_of_if_that_question_fails(harness, monkeypatch):
+def test_release_is_resent_with_a_warning_if_the_progress_query_fails(harness, monkeypatch):
     hold_id = a_hold_that_is_a_minute_late(harness)
     monkeypatch.setattr(
         store, "are_releases_under_way", lambda connection, **_: connection.exec_driver_sql("SELECT 1 / 0")
@@ -193,39 +193,39 @@ def test_a_release_is_resent_and_warned_of_if_that_question_fails(harness, monke
     harness.run()
 
 
-def test_attempts_are_left_alone_while_a_worker_checks_one_that_is_as_late(harness: Harness) -> None:
+def test_late_password_attempts_are_not_resent_while_a_worker_checks_one(harness: Harness) -> None:
     for _ in range(2):
-        a_password_nobody_checks(harness, harness.a_shop())
+        an_unchecked_password(harness, harness.a_shop())
         checks, harness.commands = harness.commands, []
     is_open = "state IN ('waiting', 'counted')"
     earlier = "UPDATE password_attempts SET {0} = {0} - interval '1 minute' WHERE " + is_open
     harness.execute(earlier.format("requested_at"))
     with mock.patch.object(passwords, "_check", side_effect=SystemExit), pytest.raises(SystemExit):
         harness.handle(*checks)
-    assert found(harness, grace_seconds=15) == {}
+    assert scan(harness, grace_seconds=15) == {}
     harness.execute(earlier.format("counted_at"))
-    assert found(harness, grace_seconds=15) == {"resting_attempts": 2}
+    assert scan(harness, grace_seconds=15) == {"resting_attempts": 2}
     harness.run()
 
 
-def test_a_hold_that_a_worker_is_at_is_neither_waited_for_nor_called(harness: Harness) -> None:
+def test_scan_skips_a_hold_that_a_worker_has_locked(harness: Harness) -> None:
     a_due_hold_without_timer(harness, harness.a_shop())
     with harness.engine.connect() as worker:
         worker.exec_driver_sql("SELECT FROM holds FOR UPDATE")
-        assert found(harness) == {}
-    assert found(harness) == {"overdue_holds": 1}
+        assert scan(harness) == {}
+    assert scan(harness) == {"overdue_holds": 1}
     harness.run()
 
 
-def test_many_payments_are_looked_at_twice_and_one_that_commits_late_is_found(
+def test_payment_that_commits_late_is_found_by_the_second_pass(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Read in every round for five minutes, they would cost more than booking them did."""
+    """Rereading every payment in each round for five minutes would cost more than booking it did."""
     shop = harness.a_shop()
     harness.send_orders(order_paid(shop, order_data()), order_paid(shop, order_data()))
     with harness.engine.connect() as relay:
         assert find_unheld_payments(relay, grace_seconds=0, limit=2) == []
-        an_order_nobody_holds(harness, shop)
+        an_order_without_holds(harness, shop)
         harness.execute(
             "UPDATE payments SET received_at = received_at - interval '1 minute'"
             " WHERE payment_id NOT IN (SELECT payment_id FROM holds)"
@@ -237,28 +237,26 @@ def test_many_payments_are_looked_at_twice_and_one_that_commits_late_is_found(
     harness.run()
 
 
-def test_behind_an_outage_payments_are_looked_at_in_portions(
-    harness: Harness, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_backlog_of_payments_is_scanned_in_pages(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store, "_PAYMENTS_A_ROUND", 1)
     shop = harness.a_shop()
-    an_order_nobody_holds(harness, shop)
+    an_order_without_holds(harness, shop)
     harness.commands = []
     for _ in range(3):
         harness.send_orders(order_paid(shop, order_data()), order_paid(shop, order_data()))
-    an_order_nobody_holds(harness, shop)
+    an_order_without_holds(harness, shop)
     rounds = range(harness.value("SELECT count(*) FROM payments"))
     with harness.engine.connect() as relay:
         portions = [find_unheld_payments(relay, grace_seconds=0, limit=100) for _ in rounds]
     assert max(map(len, portions)) == 1
     assert len(set().union(*portions)) == 2, "the first, which stays unheld, does not hide the last"
     monkeypatch.undo()
-    assert found(harness) == {"unheld_payments": 2}
+    assert scan(harness) == {"unheld_payments": 2}
     harness.run()
 
 
 def test_forbidden_queue_raises_an_alert_and_pauses_until_permitted(harness: Harness) -> None:
-    an_order_nobody_holds(harness, harness.a_shop())
+    an_order_without_holds(harness, harness.a_shop())
 
     def refused(queue: str) -> int:
         raise DepthRefused(f"{queue}: ACCESS_REFUSED")
@@ -269,12 +267,12 @@ def test_forbidden_queue_raises_an_alert_and_pauses_until_permitted(harness: Har
         [shown] = check_reconciler(connection, sweep_seconds=5)
     assert shown.ok is False
     assert ESCROW_HOLD in shown.detail
-    assert found(harness)["unheld_payments"] == 1
+    assert scan(harness)["unheld_payments"] == 1
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 0
 
 
 def test_refusal_is_distinguished_from_an_unavailable_queue(broker_url: str) -> None:
-    """As the relay on RabbitMQ 4.3 before it had a right on the queues: it then swept nothing, silently."""
+    """RabbitMQ 4.3 refuses a relay without a right on the queue. The scan must not then stop silently."""
     reply = pika.exceptions.ChannelClosedByBroker(403, "ACCESS_REFUSED")
     with (
         mock.patch.object(BlockingChannel, "queue_declare", side_effect=reply),

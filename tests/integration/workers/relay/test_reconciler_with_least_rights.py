@@ -1,7 +1,7 @@
 """
 The overdue scan finds work purged from a queue, using only the relay's rights.
 
-RabbitMQ 4.3 tells a queue's depth only to who has a right on it. Without one the sweep rested, in silence.
+RabbitMQ 4.3 shows a queue's depth only to a user with a right on it. Without one the scan cannot run.
 """
 
 from collections.abc import Iterator

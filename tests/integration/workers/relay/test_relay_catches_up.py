@@ -27,7 +27,7 @@ ROWS = 1_500  # More than the relay takes at once.
 
 @contextmanager
 def a_relay(database_url: str, broker_url: str) -> Iterator[Any]:
-    """As much of a relay's process as publishing left-over commands takes."""
+    """The parts of a relay that publishing left-over commands needs."""
     declaring.apply(broker_url, 1)
     engine = create_engine(database_url.replace("postgresql://", "postgresql+psycopg://"))
     publisher = Publisher(broker_url)
@@ -65,9 +65,7 @@ def read_all(broker_url: str, queue: str, count: int) -> list[bytes]:
         connection.close()
 
 
-def test_what_waited_for_a_day_is_published_once_and_in_order_of_age(
-    database_url: str, broker_url: str
-) -> None:
+def test_day_old_outbox_backlog_is_published_once_oldest_first(database_url: str, broker_url: str) -> None:
     with a_relay(database_url, broker_url) as relay:
         with relay.engine.begin() as connection:
             connection.execute(
@@ -94,7 +92,7 @@ def test_what_waited_for_a_day_is_published_once_and_in_order_of_age(
 def test_timer_delayed_by_an_outage_fires_at_its_original_time(
     database_url: str, broker_url: str, left_seconds: int
 ) -> None:
-    """Not a whole delay after the outage: money would be withdrawable hours late."""
+    """Waiting the whole delay again after the outage would make money withdrawable hours late."""
     delay = timedelta(days=5)
     with a_relay(database_url, broker_url) as relay:
         nobody_publishes = Transactions(relay.engine, after_commit=lambda _rows: None, grace_seconds=0)
@@ -118,8 +116,8 @@ def test_timer_delayed_by_an_outage_fires_at_its_original_time(
     assert time.monotonic() - began < max(0, left_seconds) + 10
 
 
-def test_a_row_of_which_no_message_can_be_made_holds_up_no_other(database_url: str, broker_url: str) -> None:
-    """Too long a delay, or events that nobody can sign; the oldest, so that it comes up in each round."""
+def test_unpublishable_outbox_row_does_not_block_the_others(database_url: str, broker_url: str) -> None:
+    """For example, its delay is too long or it cannot be signed. As the oldest, it is in every round."""
     with a_relay(database_url, broker_url) as relay:
         with relay.engine.begin() as connection:
             connection.execute(

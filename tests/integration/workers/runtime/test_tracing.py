@@ -146,7 +146,7 @@ def withdraws(shop: Shop, seller: str, amount: int, **attributes: Any) -> str:
 
 
 def is_one_tree(spans: Sequence[ReadableSpan], root: str) -> bool:
-    """Whether every span hangs below the shop's own."""
+    """Return whether every span descends from the shop's root span."""
     known = {f"{span.context.span_id:016x}" for span in spans} | {root}
     return all(span.parent is not None and f"{span.parent.span_id:016x}" in known for span in spans)
 
@@ -161,7 +161,7 @@ def test_one_trace_leads_from_the_shops_message_to_the_payout(traced: TracedSyst
     assert trace_id_of(shop.wait_for_event("order.held").traceparent) == trace_id
     released = shop.wait_for_event("hold.released")
     assert trace_id_of(released.traceparent) == trace_id, "days later, and through a delay lane"
-    # The sellers' platform goes on with the trace that it was told.
+    # The sellers' platform continues the trace that it received.
     withdrawal_id = withdraws(shop, "s-1", 4_000, traceparent=released.traceparent)
     settled = shop.wait_for_event("payout.settled", withdrawal_id=withdrawal_id)
     assert trace_id_of(settled.traceparent) == trace_id
@@ -194,9 +194,9 @@ def test_one_trace_leads_from_the_shops_message_to_the_payout(traced: TracedSyst
     assert is_one_tree(spans, traceparent.split("-")[2])
     by_name = {span.name: span for span in spans}
     began = by_name["receive order.paid"]
-    alarm = by_name["receive release_hold"]
-    assert (alarm.start_time or 0) - (began.start_time or 0) >= 3 * DAY_SECONDS * 1e9
-    [link] = alarm.links
+    timer = by_name["receive release_hold"]
+    assert (timer.start_time or 0) - (began.start_time or 0) >= 3 * DAY_SECONDS * 1e9
+    [link] = timer.links
     # The sweep may have armed it once more.
     armed = {span.context.span_id for span in spans if span.name == "publish release_hold"}
     assert link.context.span_id in armed, "who armed the alarm"
@@ -208,7 +208,7 @@ def test_one_trace_leads_from_the_shops_message_to_the_payout(traced: TracedSyst
 
 
 def test_orders_of_one_batch_keep_their_own_traces(traced: TracedSystem) -> None:
-    """One message of ours carries them all from the first step on."""
+    """From the first step on, one internal message carries all of them."""
     shop = traced.system.a_shop("--funding", "announced")
     traces = [a_traceparent() for _ in range(3)]
     orders = [order_data() for _ in traces]
@@ -237,7 +237,7 @@ def test_orders_of_one_batch_keep_their_own_traces(traced: TracedSystem) -> None
     }, "the one message for all of them links to each"
 
 
-def test_an_answer_belongs_to_the_message_that_it_answers(traced: TracedSystem) -> None:
+def test_reply_carries_the_trace_of_its_request(traced: TracedSystem) -> None:
     shop = traced.system.a_shop()
     order = order_data()
     (first_trace, first) = a_traceparent()
@@ -249,7 +249,7 @@ def test_an_answer_belongs_to_the_message_that_it_answers(traced: TracedSystem) 
     assert trace_id_of(shop.wait_for_event("order.rejected").traceparent) == second_trace
 
 
-def test_a_trace_that_the_shop_does_not_sample_is_passed_on_and_not_recorded(traced: TracedSystem) -> None:
+def test_unsampled_trace_is_propagated_but_not_recorded(traced: TracedSystem) -> None:
     shop = traced.system.a_shop()
     trace_id, traceparent = a_traceparent(flags="00")
     shop.send_event("order.paid", order_data(), traceparent=traceparent)
@@ -259,7 +259,7 @@ def test_a_trace_that_the_shop_does_not_sample_is_passed_on_and_not_recorded(tra
     assert [s for s in traced.spans.get_finished_spans() if f"{s.context.trace_id:032x}" == trace_id] == []
 
 
-def test_an_order_without_a_trace_gets_one(traced: TracedSystem) -> None:
+def test_order_without_a_traceparent_starts_a_new_trace(traced: TracedSystem) -> None:
     shop = traced.system.a_shop()
     order_id = order_data()["order_id"]
     shop.send_event("order.paid", order_data(order_id=order_id))
@@ -270,7 +270,7 @@ def test_an_order_without_a_trace_gets_one(traced: TracedSystem) -> None:
     assert (root.attributes or {})["holdfast.order_id"] == order_id
 
 
-def test_a_step_that_fails_shows_its_error_and_none_of_its_values(
+def test_failed_span_shows_the_error_type_but_no_values(
     traced: TracedSystem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     failing = iter([ValueError("the buyer's secret")])
@@ -292,10 +292,10 @@ def test_a_step_that_fails_shows_its_error_and_none_of_its_values(
     assert "secret" not in repr([span.to_json() for span in spans])
 
 
-def test_a_trace_survives_a_process_that_published_nothing(
+def test_trace_continues_when_the_relay_publishes_for_a_worker(
     traced: TracedSystem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As after a kill between commit and publishing: the relay publishes, and the trace goes on."""
+    """As after a worker is killed between commit and publishing."""
     for process in traced.processes:
         monkeypatch.setattr(process.transactions, "_after_commit", lambda _rows: None)
     shop = traced.system.a_shop("--funding", "announced")
@@ -310,7 +310,7 @@ def test_a_trace_survives_a_process_that_published_nothing(
 def test_a_worker_sends_its_spans_to_the_collector(
     traced: TracedSystem, outside: System, tmp_path: Path
 ) -> None:
-    """The worker as an operator starts it: settings, exporter, and a last flush when it is told to stop."""
+    """A real worker process, with its settings, its span exporter and the last flush on stop."""
     received: list[ResourceSpans] = []
 
     class Collector(BaseHTTPRequestHandler):
@@ -321,7 +321,7 @@ def test_a_worker_sends_its_spans_to_the_collector(
             self.end_headers()
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Suppress the request log."""
 
     collector = ThreadingHTTPServer(("127.0.0.1", 0), Collector)
     threading.Thread(target=collector.serve_forever, daemon=True).start()

@@ -47,8 +47,8 @@ def engine(settings: Settings) -> Iterator[Engine]:
     engine.dispose()
 
 
-def test_database_lost_between_two_queries_is_waited_for(engine: Engine, settings: Settings) -> None:
-    """Ending here would need somebody to start the worker again; the next second all is well."""
+def test_startup_waits_for_a_database_lost_between_two_queries(engine: Engine, settings: Settings) -> None:
+    """Exiting would need a restart, although the database may be back a second later."""
     asked: list[str] = []
 
     def go_away(_connection: Any, _cursor: Any, statement: str, *_rest: Any) -> None:
@@ -64,15 +64,13 @@ def test_database_lost_between_two_queries_is_waited_for(engine: Engine, setting
     assert lines[0]["because"] == "the connection is lost"
 
 
-def test_a_database_with_another_length_of_a_day_is_refused_at_once(
-    engine: Engine, settings: Settings
-) -> None:
+def test_database_with_another_day_length_is_refused_at_once(engine: Engine, settings: Settings) -> None:
     other = settings.model_copy(update={"protection_day_seconds": 2})
     with pytest.raises(WrongDeployment, match="HOLDFAST_PROTECTION_DAY_SECONDS"):
         await_deployment(engine, other)
 
 
-def test_a_table_that_a_migration_has_locked_is_waited_for(engine: Engine, settings: Settings) -> None:
+def test_startup_waits_for_a_table_locked_by_a_migration(engine: Engine, settings: Settings) -> None:
     impatient = create_database_engine(
         settings.model_copy(update={"lock_timeout_ms": 50}), application_name="test"
     )
@@ -84,8 +82,10 @@ def test_a_table_that_a_migration_has_locked_is_waited_for(engine: Engine, setti
     assert "55P03" in lines[0]["because"]
 
 
-def test_payment_worker_reads_bank_events_until_the_switch(engine: Engine, settings: Settings) -> None:
-    """After an update nobody may have started `bank-events`; afterwards this login can't book it any more."""
+def test_payment_worker_consumes_bank_events_until_the_upgrade_is_finalized(
+    engine: Engine, settings: Settings
+) -> None:
+    """During an upgrade `bank-events` may not be running yet. Afterwards this login may not book them."""
     publisher = Publisher(str(settings.broker_url), name="test")
     process = assemble(settings, engine, publisher)
     declare_actors(process)
@@ -103,9 +103,7 @@ def test_payment_worker_reads_bank_events_until_the_switch(engine: Engine, setti
     publisher.close()
 
 
-def test_the_wrong_encryption_key_stops_a_start_and_ends_readiness(
-    engine: Engine, settings: Settings
-) -> None:
+def test_wrong_encryption_key_fails_startup_and_readiness(engine: Engine, settings: Settings) -> None:
     other = SecretStr(base64.b64encode(secrets.token_bytes(32)).decode())
     wrong = settings.model_copy(update={"encryption_key": other})
     rotating = wrong.model_copy(update={"old_encryption_keys": settings.encryption_key})

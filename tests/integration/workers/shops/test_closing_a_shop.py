@@ -34,8 +34,8 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     assert early.exit_code == 1
     assert "until it is overdue" in early.err
     assert set_up("shop", "close", shop).exit_code == 2, "it takes two"
-    for said in ("new orders are rejected", "already"):
-        assert said in set_up("shop", "close", shop, *BOB).out
+    for expected in ("new orders are rejected", "already"):
+        assert expected in set_up("shop", "close", shop, *BOB).out
     harness.relay()
     assert [event.type for event in harness.emitted].count("shop.closing") == 1
     [refused] = harness.send_orders(order_paid(shop, order_data()))
@@ -67,7 +67,7 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
 
 
 @pytest.mark.parametrize(("withdrawn", "owes"), [(0, {}), (7_000, {"CNY": 6_900})])
-def test_charged_back_money_does_not_remain_as_the_shops(set_up, harness, withdrawn, owes):
+def test_charged_back_money_is_not_listed_as_the_shops_remaining_balance(set_up, harness, withdrawn, owes):
     platform = harness.platform(harness.a_shop(fee_bps=1_000))
     shop = platform.shop
     seller = harness.a_seller(platform)
@@ -85,7 +85,7 @@ def test_charged_back_money_does_not_remain_as_the_shops(set_up, harness, withdr
     assert ("the shop owes 69.00 CNY" in set_up("shop", "remaining", shop).out) == bool(owes)
 
 
-def test_a_payout_to_a_closed_shops_seller_leaves_time_to_object(
+def test_payout_for_a_closing_shop_waits_for_the_objection_period(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=1_000)
@@ -97,7 +97,7 @@ def test_a_payout_to_a_closed_shops_seller_leaves_time_to_object(
 
 
 @pytest.mark.typed_names
-def test_production_limits_releases_on_announced_funding(
+def test_announced_funding_needs_an_exposure_limit_in_production(
     set_up: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert set_up("topology", "apply").exit_code == 0

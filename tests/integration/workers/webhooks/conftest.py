@@ -72,7 +72,7 @@ def process(start_webhooks):
     assert "Traceback" not in child.log.read_text()
 
 
-class HookedShop:
+class WebhookShop:
     """A shop with a queue, and a receiver for its endpoint."""
 
     def __init__(self, staff, broker_url):
@@ -154,4 +154,4 @@ class HookedShop:
 @pytest.fixture
 def a_shop(staff, broker_url, _audit_the_staffs_commands):
     with ExitStack() as leaving:
-        yield lambda: leaving.enter_context(closing(HookedShop(staff, broker_url)))
+        yield lambda: leaving.enter_context(closing(WebhookShop(staff, broker_url)))

@@ -9,7 +9,7 @@ from tests.workflow_support.harness import database_engine
 from workers.webhooks.sender import Sender
 
 
-def test_a_poll_that_finds_nothing_is_one_read(database_url):
+def test_idle_poll_runs_a_single_select(database_url):
     statements = []
     with database_engine(database_url) as engine:
         sender = Sender(engine, None, threading.Event(), is_production=False)

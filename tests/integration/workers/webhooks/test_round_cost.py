@@ -1,4 +1,4 @@
-"""A round reads its own deliveries, also with plans that were made while the table was almost empty."""
+"""A delivery round reads only its own rows, even with query plans made for an almost empty table."""
 
 from uuid import uuid4
 
@@ -18,7 +18,7 @@ ROWS_READ = """
 """
 
 
-def test_a_round_does_not_read_the_whole_backlog(database_url):
+def test_delivery_round_does_not_read_the_whole_backlog(database_url):
     sender_id = uuid4()
     rows_read = []
 

@@ -51,7 +51,7 @@ def test_bad_options_change_nothing(a_shop, options, message):
         assert "has no webhook endpoint" in shop.run(word).err
 
 
-def test_a_secret_is_printed_once_and_kept_when_the_url_changes(a_shop, staff):
+def test_secret_is_printed_once_and_kept_when_the_url_changes(a_shop, staff):
     shop = a_shop()
     [secret] = [word for word in shop.run("set", "--url", URL).out.split() if word.startswith("whsec_")]
     assert "whsec_" not in shop.run("set", "--url", URL).out + shop.run("show").out
@@ -64,7 +64,7 @@ def test_a_secret_is_printed_once_and_kept_when_the_url_changes(a_shop, staff):
     assert [row.action for row in actions] == ["shop_webhook_set"] * 2
 
 
-def test_in_production_two_operators_set_an_https_endpoint_and_no_record_has_the_secret(
+def test_production_webhook_needs_https_and_approval_and_never_records_the_secret(
     a_shop, staff, production, database_url
 ):
     shop = a_shop()
@@ -87,7 +87,7 @@ def test_in_production_two_operators_set_an_https_endpoint_and_no_record_has_the
     assert list(canaries.search_database(database_url)) == []
 
 
-def test_a_new_encryption_key_covers_the_secrets(a_shop, staff):
+def test_reencryption_includes_webhook_secrets(a_shop, staff):
     shop = a_shop().connect()
     key = base64.b64encode(secrets.token_bytes(32)).decode()
     both = Vault(key, [ENCRYPTION_KEY])
@@ -102,9 +102,8 @@ def test_a_new_encryption_key_covers_the_secrets(a_shop, staff):
     assert stored_secrets(shop, Vault(key)) == [parse_hmac_secret(shop.receiver.secret)]
 
 
-def test_a_stopped_process_is_reported_and_another_takes_over_from_a_killed_one(
-    a_shop, staff, start_webhooks
-):
+def test_second_process_takes_over_deliveries_from_a_killed_one(a_shop, staff, start_webhooks):
+    """While no process runs, `doctor`, the to-do list and `webhook test` report that."""
     shop = a_shop().connect()
     assert [finding.level for finding in check_webhooks()] == ["error"]
     assert "webhooks" in staff.browser(staff.ada).read("/todo?kind=stopped_processes")

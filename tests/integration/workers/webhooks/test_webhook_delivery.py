@@ -18,7 +18,7 @@ from workers.webhooks.intake import check_for_missed, read_event_ids
 pytestmark = pytest.mark.usefixtures("process")
 
 
-def test_a_backlog_and_new_events_arrive_once_and_a_replay_sends_them_again(a_shop, staff):
+def test_events_are_delivered_once_and_again_only_when_replayed(a_shop, staff):
     shop = a_shop()
     ids = shop.emit(40)
     shop.connect()
@@ -31,7 +31,7 @@ def test_a_backlog_and_new_events_arrive_once_and_a_replay_sends_them_again(a_sh
     assert len({request.body for request in shop.receiver.requests}) == 41
 
 
-def test_the_broker_cannot_get_a_forged_or_foreign_event_signed(a_shop):
+def test_forged_or_foreign_broker_message_is_never_signed_and_sent(a_shop):
     shop = a_shop().connect()
     other = a_shop()
     [own] = shop.store()
@@ -52,7 +52,7 @@ def test_only_the_chosen_types_are_sent(a_shop):
     assert shop.receiver.accepted_ids == set(wanted)
 
 
-def test_replies_are_left_out_only_for_a_shop_that_chooses_so(a_shop):
+def test_facts_only_endpoint_gets_no_reply_events(a_shop):
     choosy = a_shop().connect("--facts-only")
     other = a_shop().connect()
     assert [shop.must("show")["facts_only"] for shop in (choosy, other)] == [True, False]
@@ -62,7 +62,7 @@ def test_replies_are_left_out_only_for_a_shop_that_chooses_so(a_shop):
     other.wait_for(other.emit(reply_only=True))
 
 
-def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(a_shop, staff):
+def test_permanently_refused_event_blocks_no_other_and_is_never_dropped(a_shop, staff):
     shop = a_shop().connect()
     [refused] = shop.store()
     shop.receiver.answer = lambda event: 410 if event["id"] == refused else 204
@@ -102,7 +102,7 @@ def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(
     assert "Nothing is left" in browser.read("/todo?kind=webhooks")
 
 
-def test_a_dead_endpoint_is_probed_with_one_event_and_gets_everything_when_it_recovers(a_shop):
+def test_down_endpoint_gets_single_probes_and_the_backlog_after_recovery(a_shop):
     shop = a_shop().connect()
     shop.receiver.answer = lambda _event: 503
     ids = shop.emit(200)
@@ -122,7 +122,7 @@ def test_a_dead_endpoint_is_probed_with_one_event_and_gets_everything_when_it_re
     }
 
 
-def test_a_probe_finds_by_itself_that_the_endpoint_is_back(a_shop):
+def test_automatic_probe_detects_that_the_endpoint_has_recovered(a_shop):
     shop = a_shop().connect()
     shop.receiver.answer = lambda _event: 503 if len(shop.receiver.requests) <= 6 else 204
     first = shop.emit(5)
@@ -130,7 +130,7 @@ def test_a_probe_finds_by_itself_that_the_endpoint_is_back(a_shop):
     shop.wait_for(first + shop.emit(10))
 
 
-def test_an_endpoint_that_asks_for_time_gets_no_event_until_then(a_shop):
+def test_retry_after_pauses_all_events_of_the_endpoint(a_shop):
     shop = a_shop().connect()
     shop.receiver.answer = lambda _event: 429
     shop.receiver.retry_after = "1800"
@@ -175,7 +175,7 @@ def test_a_request_that_hangs_blocks_no_other_event_of_its_shop(a_shop):
     assert shop.count("ended_at IS NULL AND attempts = 0") == 1
 
 
-def test_both_secrets_sign_for_a_day(a_shop, staff):
+def test_old_and_new_secret_both_sign_for_a_day_after_rotation(a_shop, staff):
     shop = a_shop().connect()
     new = Webhook(shop.must("set", "--rotate-secret")["secret"])
     shop.wait_for(shop.emit())
@@ -220,7 +220,7 @@ def test_discard_keeps_the_queue_empty_and_sends_nothing(a_shop):
     assert shop.count("true") == 0
 
 
-def test_a_polling_shop_that_moves_to_amqp_gets_the_discarded_events_by_a_replay(a_shop, staff):
+def test_discarded_events_can_be_replayed_after_a_switch_to_amqp(a_shop, staff):
     shop = a_shop()
     shop.must("set", "--discard")
     discarded = shop.emit(3)
@@ -236,8 +236,8 @@ def test_a_polling_shop_that_moves_to_amqp_gets_the_discarded_events_by_a_replay
     assert sorted(map(str, read_event_ids(body))) == sorted(discarded)
 
 
-def test_an_event_whose_message_is_lost_is_found_in_the_database(a_shop, staff):
-    """As after a restore that forgot the delivery of an acknowledged message."""
+def test_event_with_a_lost_message_is_delivered_from_the_database(a_shop, staff):
+    """As after a restore that lost the delivery row of an acknowledged message."""
     shop = a_shop().connect()
     shop.store(age=timedelta(hours=2))
     shop.store()
@@ -254,7 +254,7 @@ def test_an_event_whose_message_is_lost_is_found_in_the_database(a_shop, staff):
     assert shop.count("true") == 0
 
 
-def test_an_undelivered_answer_outlives_its_stored_event(a_shop, staff):
+def test_undelivered_reply_is_still_sent_after_its_event_is_deleted(a_shop, staff):
     shop = a_shop().connect()
     shop.receiver.answer = lambda _event: 500
     ids = shop.emit(type_="balance.reported", age=timedelta(days=8))
@@ -266,7 +266,7 @@ def test_an_undelivered_answer_outlives_its_stored_event(a_shop, staff):
     shop.wait_for(ids)
 
 
-def test_a_missing_queue_stops_no_other_shop_and_is_consumed_once_it_is_back(a_shop, process):
+def test_missing_queue_blocks_no_other_shop_and_is_consumed_when_redeclared(a_shop, process):
     gone = a_shop().connect()
     other = a_shop().connect()
     gone.wait_for(gone.emit())
@@ -278,7 +278,7 @@ def test_a_missing_queue_stops_no_other_shop_and_is_consumed_once_it_is_back(a_s
     gone.wait_for(gone.emit())
 
 
-def test_a_shop_uses_either_amqp_or_webhooks(a_shop):
+def test_amqp_consumer_beside_a_webhook_is_refused_or_reported(a_shop):
     shop = a_shop()
     with shop.broker() as connection:
         connection.channel().basic_consume(shop.queue, lambda *_: None)
@@ -297,7 +297,7 @@ def test_a_shop_uses_either_amqp_or_webhooks(a_shop):
         ]
 
 
-def test_several_copies_send_each_event_once(a_shop, start_webhooks):
+def test_several_webhook_processes_send_each_event_once(a_shop, start_webhooks):
     copies = [start_webhooks() for _ in range(2)]
     shop = a_shop().connect()
     wait_until(lambda: shop.queue_state() == (0, 3), what="all copies consume")

@@ -39,7 +39,7 @@ def test_an_endpoint_gets_at_most_eight_requests_at_once(a_shop):
     shop.wait_for(ids)
 
 
-def test_retry_after_drops_the_fetched_group(a_shop):
+def test_retry_after_stops_the_rest_of_the_fetched_deliveries(a_shop):
     shop = a_shop().connect()
     shop.receiver.retry_after = "1800"
     shop.receiver.answer = lambda _event: 429
@@ -50,7 +50,7 @@ def test_retry_after_drops_the_fetched_group(a_shop):
     assert len(shop.receiver.requests) == FIRST_REQUESTS
 
 
-def test_a_fetched_group_gets_a_new_url_and_secret_within_a_second(a_shop):
+def test_fetched_deliveries_use_a_changed_url_and_secret_within_a_second(a_shop):
     shop = a_shop().connect()
     shop.receiver.answer = shop.receiver.hang
     shop.emit(30)

@@ -41,7 +41,7 @@ def read_probe_time(shop):
     return shop.harness.value("SELECT probe_at FROM webhook_states WHERE shop_id = :id", id=shop.id)
 
 
-def test_time_in_a_backlog_does_not_lengthen_a_retry(a_shop):
+def test_time_in_a_backlog_does_not_lengthen_the_retry_delay(a_shop):
     shop = a_shop().connect()
     fail_once(shop)
     retry_now(shop, "queued_at = now() - interval '1 day'")
@@ -49,14 +49,14 @@ def test_time_in_a_backlog_does_not_lengthen_a_retry(a_shop):
 
 
 @pytest.mark.parametrize("first_failed_at", ["NULL", "now() - interval '9 days'"])
-def test_an_older_senders_failure_counts_from_its_queueing(a_shop, first_failed_at):
+def test_missing_or_stale_first_failure_time_falls_back_to_queue_time(a_shop, first_failed_at):
     shop = a_shop().connect()
     fail_once(shop)
     retry_now(shop, f"queued_at = now() - interval '1 hour', first_failed_at = {first_failed_at}")
     assert shop.count("next_attempt_at - now() BETWEEN '19 minutes' AND '25 minutes'") == 1
 
 
-def test_a_success_brings_a_retry_forward_five_times(a_shop):
+def test_other_successes_bring_a_retry_forward_at_most_five_times(a_shop):
     shop = a_shop().connect()
     fail_once(shop)
     brought_forward = []

@@ -1,4 +1,4 @@
-"""A recorded message goes back to where it came from, as it was."""
+"""A recorded message is replayed unchanged to its original destination."""
 
 import base64
 import json
@@ -37,7 +37,7 @@ def ladder_key(queue: str) -> str:
     return ".".join(["0"] * 12 + ["1", "0", queue])
 
 
-def test_quarantined_message_is_revalidated_by_its_own_routing_key() -> None:
+def test_quarantined_message_is_replayed_to_the_inbound_exchange_unchanged() -> None:
     message = replayed_message(a_record())
     assert (message.exchange, message.routing_key) == ("holdfast.inbound", "order.paid")
     assert message.body == b'{"raw": "\xff"}'
@@ -45,12 +45,12 @@ def test_quarantined_message_is_revalidated_by_its_own_routing_key() -> None:
     assert message.headers == SIGNED
 
 
-def test_headers_that_the_broker_acts_upon_do_not_travel_again() -> None:
+def test_broker_control_and_internal_headers_are_dropped_on_replay() -> None:
     hostile = {"CC": ["escrow.hold"], "BCC": ["x"], "x-death": [], "holdfast-attempt": 7, "other": 1}
     assert replayed_message(a_record(headers=SIGNED | hostile)).headers == SIGNED | {"other": 1}
 
 
-def test_bytes_in_headers_are_bytes_again() -> None:
+def test_binary_header_values_are_restored_on_replay() -> None:
     raw = {"base64": base64.b64encode(b"\x00\xff").decode()}
     headers = {"webhook-signature": raw, "table": {"inner": [raw, 1]}, "odd": {"base64": "!"}}
     assert replayed_message(a_record(headers=headers)).headers == {
@@ -60,8 +60,8 @@ def test_bytes_in_headers_are_bytes_again() -> None:
     }
 
 
-def test_a_dead_letter_arrives_as_it_first_did() -> None:
-    """Its routing key is judged again: were it the queue's name, it would only be quarantined."""
+def test_replayed_dead_letter_has_its_original_exchange_and_routing_key() -> None:
+    """Its routing key is validated again, and the queue's name would send it to quarantine."""
     record = a_record(
         kind="dead_letter", headers=SIGNED | {"holdfast-exchange": "holdfast.inbound", "holdfast-attempt": 8}
     )
@@ -82,7 +82,7 @@ def test_a_dead_letter_arrives_as_it_first_did() -> None:
     assert arrived.attempt == 0
 
 
-def test_a_command_goes_back_to_its_queue_with_its_name() -> None:
+def test_dead_lettered_command_is_replayed_to_its_queue_with_its_type() -> None:
     record = a_record(
         kind="dead_letter",
         queue="escrow.hold",
@@ -96,7 +96,7 @@ def test_a_command_goes_back_to_its_queue_with_its_name() -> None:
     assert message.type == "hold_funds"
 
 
-def test_what_rabbitmq_itself_dead_lettered_is_traced_back_by_its_own_notes() -> None:
+def test_origin_of_a_broker_dead_letter_is_read_from_x_death() -> None:
     deaths = [
         {"queue": "delay.rung.1", "exchange": "x", "routing-keys": ["y"]},
         {"queue": "payment.intake", "exchange": "holdfast.inbound", "routing-keys": ["order.paid"]},
@@ -110,14 +110,14 @@ def test_what_rabbitmq_itself_dead_lettered_is_traced_back_by_its_own_notes() ->
 
 
 @pytest.mark.parametrize("key", ["escrow.release", ladder_key("escrow.release")])
-def test_an_orphan_goes_to_the_queue_that_its_key_names(key: str) -> None:
+def test_orphan_is_replayed_to_the_queue_in_its_routing_key(key: str) -> None:
     message = replayed_message(
         a_record(kind="orphan", queue="orphans", routing_key=key, message_type="release_hold", headers={})
     )
     assert (message.exchange, message.routing_key) == ("holdfast.deliver", "escrow.release")
 
 
-# What versions recorded that took a rung's exchange and key for the first ones.
+# Records of earlier versions, which mistook the delay ladder's exchange and key for the original ones.
 AN_ORDER = json.dumps(
     {"specversion": "1.0", "id": "e-1", "source": "/shops/acme", "type": "order.paid", "data": {}}
 ).encode()
@@ -125,8 +125,8 @@ THROUGH_A_RUNG = {"body": AN_ORDER, "exchange": "holdfast.delay.rung.0"}
 
 
 @pytest.mark.parametrize("queue", ["payment.intake", "quarantine"])
-def test_an_event_that_was_quarantined_for_its_ladder_key_goes_in_by_its_type(queue: str) -> None:
-    """The second is the same message after a replay that published the ladder's key."""
+def test_event_quarantined_with_a_delay_routing_key_is_replayed_by_type(queue: str) -> None:
+    """The second case is the same message after a replay that used the delay ladder's key."""
     message = replayed_message(
         a_record(**THROUGH_A_RUNG, queue=queue, routing_key=ladder_key("payment.intake"))
     )
@@ -155,7 +155,7 @@ def test_orphaned_quarantine_message_is_revalidated(key: str) -> None:
     )
 
 
-def test_an_orphan_of_a_dead_letter_queue_goes_to_the_work_queue_before_it() -> None:
+def test_orphaned_dead_letter_is_replayed_to_its_work_queue() -> None:
     headers = SIGNED | {"holdfast-exchange": "holdfast.dead_letters", "holdfast-attempt": 1}
     key = ladder_key("payment.intake.XQ")
     message = replayed_message(
@@ -168,7 +168,7 @@ def test_an_orphan_of_a_dead_letter_queue_goes_to_the_work_queue_before_it() -> 
     }
 
 
-def test_an_orphan_that_was_an_orphan_before_goes_to_the_first_target() -> None:
+def test_twice_orphaned_message_is_replayed_to_its_first_target() -> None:
     headers = {"holdfast-exchange": "holdfast.deliver", "holdfast-routing-key": ladder_key("escrow.hold")}
     message = replayed_message(
         a_record(
@@ -194,7 +194,7 @@ def test_an_orphan_that_was_an_orphan_before_goes_to_the_first_target() -> None:
         ("escrow.hold", ("holdfast.deliver", "escrow.hold")),
     ],
 )
-def test_a_dead_letter_that_names_a_rung_is_traced_back_by_queue_and_type(
+def test_origin_of_a_delayed_dead_letter_follows_from_queue_and_type(
     queue: str, first: tuple[str, str]
 ) -> None:
     message = replayed_message(
@@ -211,7 +211,7 @@ def test_a_dead_letter_that_names_a_rung_is_traced_back_by_queue_and_type(
     assert "holdfast-attempt" not in message.headers
 
 
-def test_a_banks_refused_event_has_no_signature_to_replay() -> None:
+def test_refused_bank_event_without_a_signature_cannot_be_replayed() -> None:
     with pytest.raises(NotReplayable):
         replayed_message(a_record(queue="", headers={}))
 

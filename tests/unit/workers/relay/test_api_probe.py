@@ -1,4 +1,4 @@
-"""What a relay accepts as a reachable API, and the setting that names it."""
+"""The relay's check that the API is reachable, and the setting for its URL."""
 
 import socket
 import ssl
@@ -42,7 +42,7 @@ def answering(status=200, body=KEYS):
 
 
 class Proxy(ThreadingHTTPServer):
-    """Stands for the TLS proxy in front of the API."""
+    """A stand-in for the TLS proxy in front of the API."""
 
     def __init__(self, ca, respond):
         super().__init__(("127.0.0.1", 0), Handler)
@@ -80,7 +80,7 @@ def closed_port():
         yield unused.getsockname()[1]
 
 
-def test_the_probe_asks_the_given_address_for_the_public_name(serve):
+def test_probe_connects_to_the_given_address_with_the_public_host_name(serve):
     proxy = serve(answering())
     assert ApiProbe(proxy.url).find_problem() is None
     assert proxy.requests == [(proxy.host, KEYS_PATH)]
@@ -109,15 +109,15 @@ def test_the_probe_ignores_proxy_variables(serve, monkeypatch, closed_port):
     ],
     ids=["api stopped", "redirect", "maintenance page", "too large"],
 )
-def test_another_answer_than_the_apis_is_a_problem(serve, respond, problem):
+def test_unexpected_status_or_body_is_reported(serve, respond, problem):
     assert ApiProbe(serve(respond).url).find_problem() == problem
 
 
-def test_a_stopped_proxy_is_a_problem(closed_port):
+def test_refused_connection_is_reported(closed_port):
     assert "refused" in ApiProbe(f"http://127.0.0.1:{closed_port}").find_problem()
 
 
-def test_a_certificate_that_expires_between_checks_is_a_problem(serve, ca):
+def test_certificate_that_expires_between_checks_is_reported(serve, ca):
     proxy = serve(answering())
     probe = ApiProbe(proxy.url)
     assert probe.find_problem() is None
@@ -125,13 +125,13 @@ def test_a_certificate_that_expires_between_checks_is_a_problem(serve, ca):
     assert "certificate has expired" in probe.find_problem()
 
 
-def test_a_certificate_for_another_name_is_a_problem(serve, ca):
+def test_certificate_for_another_host_name_is_reported(serve, ca):
     proxy = serve(answering())
     proxy.tls.load_cert_chain(*ca.issue("127.0.0.1"))
     assert "Hostname mismatch" in ApiProbe(proxy.url).find_problem()
 
 
-def say_nothing(handler):
+def never_answer(handler):
     handler.rfile.read(1)
 
 
@@ -141,8 +141,8 @@ def trickle(handler):
         handler.wfile.write(b" ")
 
 
-@pytest.mark.parametrize("respond", [say_nothing, trickle])
-def test_an_answer_that_never_ends_is_a_problem(serve, respond):
+@pytest.mark.parametrize("respond", [never_answer, trickle])
+def test_response_that_never_completes_is_reported_as_a_timeout(serve, respond):
     assert ApiProbe(serve(respond).url, timeout_seconds=0.2).find_problem() == "no answer within 0.2 seconds"
 
 

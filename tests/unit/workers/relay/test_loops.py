@@ -17,8 +17,8 @@ def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(loops, "_AFTER_ERROR_SECONDS", 0.0)
 
 
-def was_open_at_each_act(outcomes: list[Exception | None]) -> list[bool]:
-    """Let one loop act as these say; return whether the process was open each time, and at the end."""
+def availability_in_each_round(outcomes: list[Exception | None]) -> list[bool]:
+    """Run a loop with these outcomes. Return the availability in each round and at the end."""
     availability = Availability()
     stopping = threading.Event()
     seen: list[bool] = []
@@ -36,25 +36,32 @@ def was_open_at_each_act(outcomes: list[Exception | None]) -> list[bool]:
     return [*seen, availability.open]
 
 
-def away() -> Exception:
+def database_error() -> Exception:
     return OperationalError("SELECT 1", {}, Exception("connection refused"))
 
 
 def test_database_outage_marks_the_process_unready_until_it_answers() -> None:
-    """Relays always have something to ask; workers notice only when a message comes."""
-    assert was_open_at_each_act([None, away(), away(), None, None]) == [True, True, False, False, True, True]
+    """A relay queries all the time, whereas a worker notices an outage only when a message arrives."""
+    assert availability_in_each_round([None, database_error(), database_error(), None, None]) == [
+        True,
+        True,
+        False,
+        False,
+        True,
+        True,
+    ]
 
 
-def test_other_failures_leave_the_process_ready() -> None:
-    assert was_open_at_each_act([ValueError("a mistake of ours"), None]) == [True, True, True]
+def test_non_database_failure_leaves_the_process_ready() -> None:
+    assert availability_in_each_round([ValueError("a mistake of ours"), None]) == [True, True, True]
 
 
-def test_a_process_that_stops_in_an_outage_leaves_nothing_closed() -> None:
-    assert was_open_at_each_act([away()]) == [True, True]
+def test_stopping_during_an_outage_clears_the_unavailable_state() -> None:
+    assert availability_in_each_round([database_error()]) == [True, True]
 
 
 @pytest.mark.parametrize(("head_seconds", "is_stopping"), [(0, False), (3600, True)])
-def test_a_backlog_of_the_chain_delays_neither_a_head_nor_the_end(
+def test_hash_chain_backlog_delays_neither_head_signing_nor_shutdown(
     monkeypatch: pytest.MonkeyPatch, head_seconds: int, *, is_stopping: bool
 ) -> None:
     process = Mock()
@@ -88,7 +95,7 @@ def test_a_loop_is_stalled_from_a_failure_until_its_next_success() -> None:
     assert stalled_in_each_round("test", [ValueError(), None, RoundFailed(), None]) == [0, 1, 0, 1, 0]
 
 
-def test_a_long_round_is_a_stall_unless_it_is_a_replay(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_round_counts_as_stalled_except_in_the_replay_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(loops, "_STALLED_SECONDS", 0.0)
     assert stalled_in_each_round("test", [None]) == [1, 1]
     assert stalled_in_each_round("replay", [None, ValueError()]) == [0, 0, 1]

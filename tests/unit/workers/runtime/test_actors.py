@@ -74,7 +74,7 @@ def test_every_work_queue_is_consumed(broker):
     assert broker.queues == set(WORK_QUEUES)
 
 
-def test_an_inbound_queue_has_one_actor_whatever_type_a_message_claims(broker):
+def test_inbound_queue_has_one_actor_regardless_of_message_type(broker):
     assert {queue: actor_for(broker, queue, "hold_funds") for queue in EVENT_ACTORS} == EVENT_ACTORS
 
 
@@ -101,7 +101,7 @@ def test_a_pools_docstring_lists_its_queues_and_actors(pool, monkeypatch):
 
 
 @pytest.mark.parametrize("pool", POOLS)
-def test_a_pools_docstring_lists_its_tables_and_names_events_and_files_that_exist(pool):
+def test_pool_docstring_lists_its_tables_and_only_existing_events_and_files(pool):
     package = import_module(f"workers.{pool}")
     rows = re.findall(r"^ +(\w+/) +(.+)", package.__doc__, re.MULTILINE)
     assert {(f"workers/{pool}/{folder}", table) for folder, tables in rows for table in tables.split()} == {

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.system
         ("workers.escrow.holds.handlers", "workers.NAME.worker"),
     ],
 )
-def test_dramatiq_exits_with_the_right_command(module, advice):
+def test_dramatiq_cli_exits_and_suggests_the_worker_command(module, advice):
     ran = subprocess.run(
         [sys.executable, "-m", "dramatiq", module, "--processes", "1"],
         capture_output=True,

@@ -43,7 +43,7 @@ def test_a_batch_without_repeats_is_one_round(batch: list[int]) -> None:
     assert in_rounds(batch, lambda item: (item,)) == ([batch] if batch else [])
 
 
-def test_transactions_are_bounded_by_events_and_split_no_message() -> None:
+def test_transactions_are_limited_by_event_count_and_never_split_a_message() -> None:
     messages = [in_one_message(*(order_paid("acme") for _ in range(size))) for size in (1, 2, 2, 5, 1, 1)]
     events = [event for message in messages for event in message]
     groups = list(in_transactions(events, max_events=4))

@@ -45,7 +45,7 @@ TRANSACTION = {
 
 
 def raised(sqlstate: str, *, connection_invalidated: bool = False) -> DBAPIError:
-    """What SQLAlchemy raises where the server says this."""
+    """Return the exception that SQLAlchemy raises for this SQLSTATE."""
     error = KNOWN.get(sqlstate, psycopg.DatabaseError)("a sentence")
     error.sqlstate = sqlstate
     return DBAPIError.instance(
@@ -58,7 +58,7 @@ def raised(sqlstate: str, *, connection_invalidated: bool = False) -> DBAPIError
     )
 
 
-def test_every_error_class_of_psycopg_has_its_place() -> None:
+def test_every_psycopg_error_class_is_classified() -> None:
     for sqlstate in sorted(KNOWN):
         entry = entry_of(sqlstate)
         assert entry is not None, f"PostgreSQL has a new one: say what {sqlstate} calls for"
@@ -77,21 +77,21 @@ def test_every_error_class_of_psycopg_has_its_place() -> None:
 
 
 @pytest.mark.parametrize("sqlstate", ["25006", "08006", "57P01", "53100", "53300", "26000", "42P05"])
-def test_a_session_that_met_a_server_which_cant_work_is_not_used_again(sqlstate: str) -> None:
+def test_server_failure_codes_discard_the_session(sqlstate: str) -> None:
     entry = entry_of(sqlstate)
     assert entry is not None
     assert entry.ends_sessions
 
 
 @pytest.mark.parametrize("sqlstate", ["42501", "42P01", "42703", "42883", "XX001"])
-def test_what_one_part_of_the_schema_lacks_is_an_outage_that_ends_no_session(sqlstate: str) -> None:
-    """New sessions would meet the same, and the rest of the schema can be worked with."""
+def test_missing_privilege_or_object_is_an_outage_that_keeps_the_session(sqlstate: str) -> None:
+    """A new session would get the same error, and the rest of the schema is still usable."""
     error = raised(sqlstate)
     assert classify_failure(error) is Failure.UNAVAILABLE
     assert not is_unavailable(error)
 
 
-def test_a_sqlstate_outside_of_the_table_is_tried_again_and_counted() -> None:
+def test_unknown_sqlstate_is_retried_and_counted() -> None:
     before = UNCLASSIFIED_DATABASE_ERRORS._value.get()
     with capture_logs() as lines:
         assert classify_failure(raised("ZZ999")) is Failure.RETRY
@@ -99,7 +99,7 @@ def test_a_sqlstate_outside_of_the_table_is_tried_again_and_counted() -> None:
     assert [(line["event"], line["sqlstate"]) for line in lines] == [("sqlstate_unplaced", "ZZ999")]
 
 
-def test_silently_dropped_session_may_have_been_caused_by_the_message() -> None:
+def test_dropped_session_is_distinguished_from_an_unavailable_server() -> None:
     lost = DBAPIError.instance(
         "SELECT 1", {}, psycopg.OperationalError("gone"), psycopg.Error, connection_invalidated=True
     )

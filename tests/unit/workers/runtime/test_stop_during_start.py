@@ -1,4 +1,4 @@
-"""A service that is told to stop before it is ready exits with code 0."""
+"""A service that gets SIGTERM before it is ready exits with code 0."""
 
 import base64
 import os
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.system
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("name", BY_NAME)
-def test_sigterm_during_the_imports(name, tmp_path):
+def test_sigterm_during_imports_exits_with_code_0(name, tmp_path):
     # Every service imports structlog; this stand-in delivers the signal at that moment.
     (tmp_path / "structlog.py").write_text("import signal\nsignal.raise_signal(signal.SIGTERM)\n")
     ended = subprocess.run(
@@ -27,7 +27,7 @@ def test_sigterm_during_the_imports(name, tmp_path):
     assert ended.returncode == 0
 
 
-def test_sigterm_while_the_worker_command_is_importing(tmp_path):
+def test_sigterm_during_cli_imports_exits_0_only_for_a_worker(tmp_path):
     (tmp_path / "typer.py").write_text("import signal\nsignal.raise_signal(signal.SIGTERM)\n")
     holdfast = Path(sys.executable).with_name("holdfast")
     for command, exit_code in ((["worker", "payment"], 0), (["migrate"], -signal.SIGTERM)):
@@ -35,7 +35,7 @@ def test_sigterm_while_the_worker_command_is_importing(tmp_path):
         assert ended.returncode == exit_code
 
 
-def test_sigterm_while_the_database_does_not_answer():
+def test_sigterm_while_waiting_for_the_database_exits_with_code_0():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(60)
         place = f"127.0.0.1:{silent.getsockname()[1]}"

@@ -151,7 +151,7 @@ def receiver():
         yield receiver
 
 
-def test_the_request_goes_to_the_checked_address_under_the_urls_name(receiver, network):
+def test_request_goes_to_the_checked_address_with_the_urls_host_name(receiver, network):
     assert post(f"http://shop.invalid:{receiver.port}/hooks?a=b") == "HTTP 204"
     [request] = receiver.requests
     assert (request.path, request.headers["host"]) == ("/hooks?a=b", f"shop.invalid:{receiver.port}")
@@ -222,7 +222,7 @@ def test_a_tls_connection_is_used_again(tmp_path, network):
         ("https", [], "host not found"),
     ],
 )
-def test_nothing_is_sent_if_a_name_resolves_to_a_forbidden_address(network, scheme, addresses, status):
+def test_nothing_is_sent_to_a_name_with_a_forbidden_address(network, scheme, addresses, status):
     assert post(f"{scheme}://shop.invalid/", addresses=addresses) == status
     assert network.addresses == []
 
@@ -233,7 +233,7 @@ def test_each_address_is_tried_in_turn(network):
     assert network.addresses == addresses
 
 
-def test_the_address_that_answered_is_tried_first_by_later_clients(receiver, network):
+def test_last_working_address_is_tried_first_by_later_clients(receiver, network):
     network.failure = TimeoutError
     known = {}
     url = f"http://shop.invalid:{receiver.port}/"
@@ -242,7 +242,7 @@ def test_the_address_that_answered_is_tried_first_by_later_clients(receiver, net
     assert network.addresses == ["::1", "127.0.0.1", "127.0.0.1"]
 
 
-def test_a_response_is_neither_asked_for_compressed_nor_decompressed(network):
+def test_compression_is_neither_requested_nor_decoded(network):
     # An attempt to unpack it would fail, and cost the connection.
     body = b"this is not gzip"
     head = b"HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: %d\r\n\r\n" % len(body)
@@ -267,7 +267,7 @@ def test_a_response_header_may_be_long_but_is_bounded(length, status):
         assert post(url) == status
 
 
-def test_the_headers_are_bounded_in_total():
+def test_total_size_of_response_headers_is_limited():
     headers = b"".join(b"x-%d: %s\r\n" % (number, b"a" * 30_000) for number in range(4))
     with raw_endpoint(answering(b"HTTP/1.1 204 OK\r\n" + headers + b"\r\n")) as url:
         assert post(url) == "no valid response"
@@ -287,12 +287,12 @@ def test_a_malformed_body_does_not_change_the_status(response, status):
         assert post_several(url, 2) == [status, status]
 
 
-def test_a_connection_closed_without_an_answer_has_a_fixed_status():
+def test_connection_closed_without_a_response_is_reported_as_invalid():
     with raw_endpoint(read_request) as url:
         assert post(url) == "no valid response"
 
 
-def test_a_response_on_an_idle_connection_is_not_the_next_answer():
+def test_unsolicited_response_is_not_used_for_the_next_request():
     is_idle = threading.Event()
     has_sent = threading.Event()
 
@@ -321,7 +321,7 @@ def test_a_response_on_an_idle_connection_is_not_the_next_answer():
         (b"secret text\r\n\r\n", "no valid response"),
     ],
 )
-def test_an_endless_response_ends_with_a_fixed_status(beginning, status):
+def test_endless_response_is_cut_off_with_a_fixed_status_text(beginning, status):
     done = threading.Event()
 
     def drip(connection):
@@ -336,7 +336,7 @@ def test_an_endless_response_ends_with_a_fixed_status(beginning, status):
             done.set()
 
 
-def test_the_receiver_in_the_manual_accepts_only_signed_events_that_it_has_stored(monkeypatch, tmp_path):
+def test_manuals_example_receiver_acknowledges_only_signed_and_stored_events(monkeypatch, tmp_path):
     page = (Path(__file__).parents[4] / "docs/shops/integrate.md").read_text(encoding="utf-8")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SHOP_FILE", "shop.json")

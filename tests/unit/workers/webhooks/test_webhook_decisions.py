@@ -40,14 +40,14 @@ from workers.webhooks.intake import read_event_ids
         "255.255.255.255",
     ],
 )
-def test_an_address_that_is_no_shops_is_refused_in_every_spelling(address):
+def test_link_local_metadata_and_multicast_addresses_are_refused_in_every_form(address):
     assert address_problem(address, loopback_only=False)
     with pytest.raises(ValueError, match="address"):
         check_url(f"https://[{address}]/" if ":" in address else f"https://{address}/")
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1", "10.0.0.1", "2001:db8::1", "fd12::1", "64:ff9b::c000:201"])
-def test_a_remote_address_is_allowed_unless_only_loopback_is(address):
+def test_remote_address_is_refused_only_in_loopback_only_mode(address):
     assert address_problem(address, loopback_only=False) is None
     assert address_problem(address, loopback_only=True) == "remote address without HTTPS"
 
@@ -86,7 +86,7 @@ def test_a_url_is_kept_as_typed(url):
     ],
     ids=lambda url: url[:40],
 )
-def test_a_malformed_url_is_refused_without_being_repeated(url):
+def test_malformed_url_is_refused_and_not_echoed(url):
     with pytest.raises(ValueError, match=r"^(must|has) ") as refusal:
         check_url(url)
     assert "hunter2" not in str(refusal.value)
@@ -96,11 +96,11 @@ def test_a_malformed_url_is_refused_without_being_repeated(url):
     ("failing_seconds", "seconds"),
     [(-60, 5), (0, 5), (15, 5), (60, 20), (2_400, 800), (3 * 86_400, 86_400), (300 * 86_400, 86_400)],
 )
-def test_a_retry_waits_a_third_of_the_time_of_failure(failing_seconds, seconds):
+def test_retry_delay_is_a_third_of_the_time_since_first_failure(failing_seconds, seconds):
     assert retry_seconds(failing_seconds) == seconds
 
 
-def test_the_first_day_has_34_attempts():
+def test_failing_event_is_attempted_34_times_in_the_first_day():
     failing_seconds = 0
     attempts = 0
     while failing_seconds < 86_400:
@@ -109,7 +109,7 @@ def test_the_first_day_has_34_attempts():
     assert attempts == 34
 
 
-def test_jitter_adds_up_to_a_fifth():
+def test_jitter_lengthens_a_retry_delay_by_at_most_a_fifth():
     assert [retry_seconds(900, chance) for chance in (0, 0.5, 1)] == [300, 330, 360]
 
 
@@ -151,11 +151,12 @@ def send_backlog(*, workers, seconds, limit=FIRST_REQUESTS):
 
 
 @pytest.mark.parametrize("seconds", [0.1, 1, 2.5, 4, 7])
-def test_a_receiver_with_one_worker_never_times_out(seconds):
+def test_adaptive_concurrency_never_times_out_a_single_worker_receiver(seconds):
     assert send_backlog(workers=1, seconds=seconds)[0] == 0
 
 
-def test_a_receiver_that_turns_slow_is_not_taken_for_down_and_a_parallel_one_gets_all_requests():
+def test_concurrency_adapts_to_slow_and_to_parallel_receivers():
+    """A receiver that turns slow has too few timeouts to count as down. A parallel one gets all eight."""
     assert send_backlog(workers=1, seconds=2.5, limit=8)[0] < 5
     assert send_backlog(workers=8, seconds=2.5) == (0, 8)
 
@@ -174,7 +175,7 @@ def test_only_2xx_succeeds():
         (DeliveryAttempt.answered(500), 50),
     ],
 )
-def test_an_endpoint_is_down_after_a_run_of_failed_new_events_until_one_succeeds(attempt, events):
+def test_breaker_opens_after_consecutive_failed_events_and_closes_on_success(attempt, events):
     breaker = Breaker()
     delays = []
     for _ in range(events):
@@ -194,5 +195,5 @@ def test_an_endpoint_is_down_after_a_run_of_failed_new_events_until_one_succeeds
     [b"", b"\xff", b"7", b"{}", b'{"id": "x"}', b"[[]]", b'{"a":' + b"[" * 100_000, b'{"id": "\xff"}'],
     ids=lambda body: repr(body[:12]),
 )
-def test_a_message_that_is_no_event_names_none(body):
+def test_malformed_message_yields_no_event_ids(body):
     assert read_event_ids(body) == []

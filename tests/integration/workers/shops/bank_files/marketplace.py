@@ -119,7 +119,7 @@ class Marketplace:
         self.run_connector()
 
     def paid(self):
-        """Return what the bank pays each seller if it executes every file that it has got."""
+        """Return what the bank pays each seller if it executes every file that it has received."""
         totals_minor = Counter()
         for file in self.received:
             for payment in file.payments:
@@ -206,16 +206,16 @@ class Marketplace:
 
     # The operators.
 
-    def by_two(self, *arguments):
+    def run_with_two_operators(self, *arguments):
         return self.cli(*arguments, *BY_TWO)
 
     def succeed(self, *arguments):
-        result = self.by_two(*arguments)
+        result = self.run_with_two_operators(*arguments)
         assert result.exit_code == 0, result.err
         return result
 
     def refusal(self, *arguments):
-        result = self.by_two(*arguments)
+        result = self.run_with_two_operators(*arguments)
         assert result.exit_code == 1, result.out + result.err
         return result.err
 
@@ -245,7 +245,7 @@ class Marketplace:
 
 
 class RestartableBank(BankOfFiles):
-    """Follows the connector through its restarts."""
+    """A bank adapter that keeps working when the connector restarts."""
 
     def __init__(self, connector):
         self._connector = connector

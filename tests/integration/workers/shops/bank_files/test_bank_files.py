@@ -1,4 +1,4 @@
-"""`holdfast bank files` shows what the bank holds."""
+"""`holdfast bank files`: showing, cancelling and resolving payment files and held payments."""
 
 from banks.iso20022.payments.file_store import find_bank_files
 from tests.workflow_support.events import fresh
@@ -7,7 +7,7 @@ from workers.query.trace.bank_trail import find_files
 REASON = "RVNM (Verification of Payee: the name does not match)"
 
 
-def test_a_held_payment_is_shown_with_the_banks_code_until_it_settles(set_up, harness):
+def test_held_payment_shows_the_banks_reason_code_until_it_settles(set_up, harness):
     file = fresh("HF")
     harness.execute(
         "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
@@ -39,7 +39,7 @@ def test_a_held_payment_is_shown_with_the_banks_code_until_it_settles(set_up, ha
     assert traced == [f"held at the bank with {REASON}", ""]
 
 
-def test_two_operators_cancel_a_held_payment_and_no_other(set_up, harness):
+def test_two_operators_can_cancel_only_a_held_payment(set_up, harness):
     file = fresh("HF")
     harness.execute(
         "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
@@ -72,7 +72,7 @@ def test_two_operators_cancel_a_held_payment_and_no_other(set_up, harness):
     assert states() == ["rejected", "pending", "settled"]
 
 
-def test_two_operators_resolve_only_a_file_that_is_unknown_or_long_unanswered(set_up, harness):
+def test_only_an_unknown_or_long_unanswered_file_can_be_resolved(set_up, harness):
     def resolve(change, outcome):
         harness.execute(
             "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day,"

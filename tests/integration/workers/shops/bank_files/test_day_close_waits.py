@@ -16,7 +16,7 @@ def assign(market, file):
     market.succeed("suspense", "match-file", "haus", entry["statement_line"], "--file", file)
 
 
-def test_day_waits_until_every_line_of_the_assignment_is_booked(market):
+def test_day_close_waits_until_the_whole_assignment_is_booked(market):
     file = market.withdraw(a=1_000, b=2_000)
     market.run_client()
     day = market.end_day(debit(3_000))
@@ -56,7 +56,7 @@ def test_unassigned_debit_pauses_payouts_after_one_business_day(market):
     market.run_connector()
 
 
-def test_debit_that_fits_no_pending_payment_pauses_payouts_at_once(market):
+def test_debit_matching_no_pending_payment_pauses_payouts_at_once(market):
     file = market.withdraw(a=1_000, b=2_000)
     market.run_client()
     market.end_day(debit(3_000, batch=file))

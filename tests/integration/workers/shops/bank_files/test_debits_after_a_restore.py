@@ -1,4 +1,8 @@
-"""While only the copy proves `kept` complete, a debit that no sent payment explains stops payouts."""
+"""
+After a restore, a debit that no sent payment explains stops payouts.
+
+This applies while a copy is the only proof that the connector's `kept` folder is complete.
+"""
 
 from datetime import timedelta
 from uuid import uuid4
@@ -112,20 +116,20 @@ def test_unknown_debit_is_reported_with_its_remedy(market, details):
         ([Proof.BANK_LIST, Proof.COPY], 1),
     ],
 )
-def test_debit_counts_only_while_the_proof_rests_on_the_copy(market, proofs, findings):
+def test_unknown_debit_is_reported_only_if_completeness_relies_on_the_copy(market, proofs, findings):
     record_loss(market, *proofs)
     market.end_day(debit(20_000))
     assert len(find_debits(market)) == findings
 
 
 @pytest.mark.parametrize(("hours_later", "findings"), [(4, 0), (-7, 1)], ids=["at 13:00", "at 02:00"])
-def test_debit_of_the_day_before_counts_until_that_day_ends_everywhere(market, hours_later, findings):
+def test_previous_days_debit_is_reported_unless_that_day_had_ended_everywhere(market, hours_later, findings):
     market.end_day(debit(20_000))
     record_loss(market, Proof.COPY, hours_later=hours_later)
     assert len(find_debits(market)) == findings
 
 
-def test_debit_counts_as_soon_as_the_connector_has_read_it(market):
+def test_debit_is_reported_as_soon_as_the_connector_has_read_it(market):
     record_loss(market, Proof.COPY)
     market.send_statement(market.today, debit(20_000))
     assert market.debits_in_suspense() == []
@@ -135,7 +139,7 @@ def test_debit_counts_as_soon_as_the_connector_has_read_it(market):
 
 
 @pytest.mark.parametrize("debits", [1, 2])
-def test_debit_of_a_sent_payment_is_no_finding(market, debits):
+def test_debit_of_a_sent_payment_is_not_reported(market, debits):
     file = market.withdraw(a=20_000)
     market.run_client()
     [payment] = market.payments(file)
@@ -144,7 +148,7 @@ def test_debit_of_a_sent_payment_is_no_finding(market, debits):
     assert find_debits(market) == []
 
 
-def test_payment_that_waits_in_the_connector_is_not_sent_after_its_debit(market, payout_engine):
+def test_payment_waiting_in_the_connector_is_not_sent_after_its_debit(market, payout_engine):
     market.harness.seller_withdraws(market.shop.platform.withdraws("s-a", 20_000, currency="EUR"))
     [payment] = market.connector.query("SELECT end_to_end_id FROM connector.transfers")
     record_loss(market, Proof.COPY)
@@ -157,7 +161,7 @@ def test_payment_that_waits_in_the_connector_is_not_sent_after_its_debit(market,
     assert market.paid() == {"a": 0, "b": 0}
 
 
-def test_replayed_debit_of_a_file_that_looks_unsent_is_a_finding(market):
+def test_replayed_debit_of_an_apparently_unsent_file_is_reported(market):
     """The broker has the old connector's debit, and the restored connector has not read that statement."""
     market.harness.seller_withdraws(market.shop.platform.withdraws("s-a", 20_000, currency="EUR"))
     market.pass_hours(1)
@@ -170,7 +174,7 @@ def test_replayed_debit_of_a_file_that_looks_unsent_is_a_finding(market):
     assert len(find_debits(market)) == 1
 
 
-def test_confirmed_list_ends_the_finding_although_it_omits_the_debit(market, tmp_path):
+def test_confirmed_bank_list_clears_the_finding_even_without_that_debit(market, tmp_path):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000, end_to_end_id=LOST_ID))
     confirm_empty_list(market, tmp_path)
@@ -187,7 +191,7 @@ def test_booking_a_refund_paid_by_hand_lets_payouts_resume(market, payout_engine
 
 
 @pytest.mark.parametrize("quoted_id", [LOST_ID, LOST_ID.upper()])
-def test_write_off_does_not_end_a_finding_with_our_id(market, quoted_id):
+def test_write_off_does_not_clear_a_debit_with_our_payment_id(market, quoted_id):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000, end_to_end_id=quoted_id))
     [finding] = find_debits(market)
@@ -217,16 +221,14 @@ def deliver_debit_after_the_comparison(market, monkeypatch, module):
     monkeypatch.setattr(module, "find_decisions", find_decisions)
 
 
-def test_debit_that_arrives_during_the_comparison_stops_the_operators(market, monkeypatch):
+def test_debit_arriving_during_the_comparison_blocks_manual_resumption(market, monkeypatch):
     record_loss(market, Proof.COPY)
     deliver_debit_after_the_comparison(market, monkeypatch, commands)
     assert "has just arrived" in market.refusal(*RESUME)
     assert is_stopped(market)
 
 
-def test_debit_that_arrives_during_the_comparison_stops_automatic_resumption(
-    market, monkeypatch, payout_engine
-):
+def test_debit_arriving_during_the_comparison_blocks_automatic_resumption(market, monkeypatch, payout_engine):
     record_loss(market, Proof.COPY)
     deliver_debit_after_the_comparison(market, monkeypatch, restore_reconciliation)
     resolve_recovered_losses(payout_engine, None)

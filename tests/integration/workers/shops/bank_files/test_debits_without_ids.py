@@ -10,7 +10,7 @@ from tests.workflow_support.iso_connector import die, publish
 
 @pytest.fixture
 def file(market):
-    """A file with 10.00 for `s-a` and 20.00 for `s-b`, which the bank has got."""
+    """A file with 10.00 for `s-a` and 20.00 for `s-b`, which the bank has received."""
     file = market.withdraw(a=1_000, b=2_000)
     market.run_client()
     return file
@@ -67,7 +67,7 @@ def test_lines_of_an_assignment_are_booked_in_any_order(market, file, order):
     assert market.reconciles(day)
 
 
-def test_debit_that_operators_called_no_reversal_can_still_be_assigned(market, file):
+def test_debit_marked_as_no_reversal_can_still_be_assigned(market, file):
     day = market.end_day(debit(3_000, batch="OTHER", parts=[("X-1", "1.00")]))
     for entry in market.debits_in_suspense():
         market.by_two("suspense", "debit", "haus", entry["statement_line"], "--no-reversal")
@@ -100,7 +100,7 @@ def test_one_file_is_not_assigned_two_debits(market, file):
     assert [entry["statement_line"] for entry in market.debits_in_suspense()] == [second]
 
 
-def test_assignment_is_dropped_if_the_files_own_debit_is_read_first(market, file):
+def test_assignment_is_dropped_if_the_files_own_debit_arrives_first(market, file):
     market.end_day(debit(3_000))
     proposal = market.propose(*assign(market, file))
     market.approve(proposal)
@@ -117,7 +117,7 @@ def test_assignment_is_dropped_if_the_files_own_debit_is_read_first(market, file
     assert [entry["amount_minor"] for entry in market.debits_in_suspense()] == [3_000]
 
 
-def test_debit_is_not_matched_by_amount_and_shows_paid_files_too(market):
+def test_debit_is_not_matched_by_amount_but_lists_candidate_files(market):
     yesterdays = market.withdraw(a=10_000)
     market.run_client()
     market.end_day(debit(10_000, batch=yesterdays))
@@ -139,7 +139,7 @@ def test_debit_is_not_matched_by_amount_and_shows_paid_files_too(market):
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("amount_minor", [3_000, 1_000], ids=["the file", "one payment"])
 @pytest.mark.parametrize("is_booked", [True, False], ids=["in suspense", "still in the broker"])
-def test_cancel_and_resend_are_refused_while_a_fitting_debit_is_open(market, file, amount_minor, is_booked):
+def test_cancel_and_resend_are_refused_while_a_matching_debit_is_open(market, file, amount_minor, is_booked):
     market.end_days(5)
     market.send_statement(market.today, debit(amount_minor))
     events = publish(market.connector)
@@ -158,14 +158,14 @@ def test_cancel_and_resend_are_refused_while_a_fitting_debit_is_open(market, fil
     market.succeed(*cancel)
 
 
-def test_other_payment_of_the_file_is_cancelled_with_a_warning(market, file):
+def test_cancelling_a_payment_warns_of_other_unexplained_debits(market, file):
     market.end_day(debit(1_000))
     market.end_days(4)
     result = market.succeed("bank", "files", "cancel", file, "--payment", market.payments(file)[1], *EVIDENCE)
     assert "unexplained debits on this account" in result.err
 
 
-def test_discard_is_refused_if_the_first_upload_of_a_resent_file_was_debited(market, file):
+def test_resent_file_cannot_be_discarded_after_a_matching_debit(market, file):
     market.end_days(2)
     market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
     market.cli("payouts", "pause", "--why", "a doubt")
@@ -186,7 +186,7 @@ def test_assignment_is_booked_once_after_a_crash(market, file, crash_point, lose
     assert market.reconciles(day)
 
 
-def test_files_give_the_same_lines_when_they_are_read_again_around_decisions(market, file):
+def test_rebuilt_journal_has_the_same_lines_after_assignment_and_cancellation(market, file):
     """The debit of 10.00 names the file, and would pay its remainder if the cancellation came first."""
     paid, lapsed = market.payments(file)
     market.end_day(debit(1_000, batch=file, servicer_reference="BATCH-1"))
@@ -206,7 +206,7 @@ def test_files_give_the_same_lines_when_they_are_read_again_around_decisions(mar
     assert [entry["booked_at"][:10] for entry in market.debits_in_suspense()] == [str(day)]
 
 
-def test_record_that_a_crash_cut_short_does_not_hide_the_next(market, file):
+def test_truncated_decision_record_does_not_hide_the_next_one(market, file):
     (market.connector.kept.folder / ".decisions").write_bytes(b'\n{"message_id":"HF')
     day = market.end_day(debit(3_000))
     market.succeed(*assign(market, file))

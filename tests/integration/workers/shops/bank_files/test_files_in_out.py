@@ -1,4 +1,4 @@
-"""A payment file that the bank's client has not collected is taken back before it is cancelled or resent."""
+"""An uncollected payment file is removed from the folder `out` before it is cancelled or resent."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def restore_journal(market, backup):
         market.harness.execute(insert, rows=rows)
 
 
-def test_cancelled_file_is_not_paid_when_the_client_is_repaired(market, file):
+def test_cancelled_file_is_not_paid_when_the_bank_client_resumes(market, file):
     market.succeed(*resolve(file, "cancel"))
     market.run_connector()
     assert market.available()["a"] == SALES
@@ -50,7 +50,7 @@ def test_cancelled_file_is_not_paid_when_the_client_is_repaired(market, file):
 
 
 @pytest.mark.parametrize("outcome", ["cancel", "resend"])
-def test_file_is_taken_back_under_its_name_from_before_the_profile_changed(market, file, outcome):
+def test_file_is_removed_under_its_old_name_after_a_profile_change(market, file, outcome):
     folders = market.connector.profile.folders
     market.connector.restart(folders=folders.model_copy(update={"name": "new-{message_id}.xml"}))
     market.succeed(*resolve(file, outcome))
@@ -63,7 +63,7 @@ def test_file_is_taken_back_under_its_name_from_before_the_profile_changed(marke
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("outcome", ["cancel", "resend"])
 @pytest.mark.parametrize("collected", ["before the approval", "unnoticed before the approval", "after it"])
-def test_decision_lapses_if_the_client_collects_the_file_first(market, file, outcome, collected):
+def test_cancel_or_resend_lapses_if_the_client_collects_the_file_first(market, file, outcome, collected):
     [path] = market.connector.out()
     proposal = market.propose(*resolve(file, outcome))
     if collected != "after it":
@@ -82,7 +82,7 @@ def test_decision_lapses_if_the_client_collects_the_file_first(market, file, out
 
 
 @pytest.mark.parametrize("outcome", ["cancel", "resend"])
-def test_decision_outlasts_a_restore_to_when_the_file_was_submitted(market, file, outcome):
+def test_cancel_or_resend_survives_a_restore_of_an_older_journal(market, file, outcome):
     backup = back_up_journal(market)
     market.succeed(*resolve(file, outcome))
     market.connector.writer.start()
@@ -94,7 +94,7 @@ def test_decision_outlasts_a_restore_to_when_the_file_was_submitted(market, file
     assert market.paid()["a"] == (10_000 if outcome == "resend" else 0)
 
 
-def test_operators_who_ask_again_are_warned_and_can_cancel_a_collected_file(market, file):
+def test_collected_file_can_be_cancelled_with_a_warning(market, file):
     market.run_client()
     result = market.succeed(*resolve(file, "cancel"))
     market.run_connector()
@@ -106,7 +106,7 @@ def test_operators_who_ask_again_are_warned_and_can_cancel_a_collected_file(mark
 @pytest.mark.parametrize("loses_journal", [False, True])
 @pytest.mark.parametrize("outcome", ["cancel", "resend"])
 @pytest.mark.parametrize("crash_point", CRASH_POINTS)
-def test_seller_is_paid_at_most_once_after_a_crash_in_the_decision(
+def test_crash_during_cancel_or_resend_pays_the_seller_at_most_once(
     market, file, crash_point, outcome, loses_journal
 ):
     market.succeed(*resolve(file, outcome))
@@ -127,7 +127,7 @@ def test_seller_is_paid_at_most_once_after_a_crash_in_the_decision(
     assert [*market.connector.profile.folders.out.iterdir()] == []
 
 
-def test_file_that_release_0_11_has_cancelled_is_taken_out_at_the_next_start(market, file):
+def test_file_cancelled_by_release_0_11_is_removed_at_startup(market, file):
     [path] = market.connector.out()
     content = path.read_bytes()
     market.succeed(*resolve(file, "cancel"))
@@ -142,13 +142,13 @@ def test_file_that_release_0_11_has_cancelled_is_taken_out_at_the_next_start(mar
     assert market.available()["a"] == SALES - 10_000
 
 
-def test_operators_are_told_to_delete_the_file_while_release_0_11_may_run(market, file):
+def test_cancel_asks_for_manual_deletion_while_release_0_11_may_run(market, file):
     with unfinalized(market.harness.engine, "0148"):
         result = market.succeed(*resolve(file, "cancel"))
     assert "delete it there yourself" in result.err
 
 
-def test_decision_waits_while_the_folder_is_not_mounted(market, file, tmp_path):
+def test_cancellation_waits_while_the_out_folder_is_not_mounted(market, file, tmp_path):
     out = market.connector.profile.folders.out
     out.rename(tmp_path / "unmounted")
     market.succeed(*resolve(file, "cancel"))

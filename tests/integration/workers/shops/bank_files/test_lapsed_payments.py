@@ -62,7 +62,7 @@ def test_accepted_payments_are_not_cancelled_while_a_statement_is_missing(market
     assert market.transfer_states(file) == ["settled", "settled"]
 
 
-def test_bank_without_statements_for_quiet_days_needs_none(market, file):
+def test_missing_statements_do_not_block_cancellation_if_quiet_days_have_none(market, file):
     calendar = replace(market.connector.profile.statement_calendar, every_business_day=False)
     with market.harness.engine.begin() as connection:
         save_calendar(connection, "haus", calendar)
@@ -71,7 +71,7 @@ def test_bank_without_statements_for_quiet_days_needs_none(market, file):
     assert "check that you have its newest" in market.succeed(*cancel(file)).err
 
 
-def test_held_payment_can_be_cancelled_at_once_and_before_the_upgrade_is_final(market, file):
+def test_held_payment_can_be_cancelled_at_once_even_before_finalization(market, file):
     held, accepted = market.payments(file)
     market.answer(file, "PART", payments=[(held, "RVNM")])
     with unfinalized(market.harness.engine, "0148"):
@@ -81,7 +81,7 @@ def test_held_payment_can_be_cancelled_at_once_and_before_the_upgrade_is_final(m
     assert market.available() == {"a": SALES, "b": SALES - 2_000}
 
 
-def test_approval_is_refused_if_the_bank_has_paid_a_part_since_the_proposal(market, file):
+def test_cancellation_approval_is_refused_if_the_bank_has_since_paid_part(market, file):
     market.end_days(4)
     proposal = market.propose(*cancel(file))
     market.end_day(debit(1_000, end_to_end_id=market.payments(file)[0]))
@@ -93,7 +93,7 @@ def test_approval_is_refused_if_the_bank_has_paid_a_part_since_the_proposal(mark
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("has_noticed", [True, False], ids=["after the failure", "before it"])
 @pytest.mark.parametrize("names", ["the file", "each payment", "nothing"])
-def test_later_debit_of_cancelled_payments_is_taken_from_the_sellers(market, file, names, has_noticed):
+def test_late_debit_of_cancelled_payments_is_charged_to_the_sellers(market, file, names, has_noticed):
     market.end_days(4)
     market.succeed(*cancel(file))
     if has_noticed:
@@ -114,7 +114,7 @@ def test_later_debit_of_cancelled_payments_is_taken_from_the_sellers(market, fil
     assert market.reconciles(day)
 
 
-def test_later_debit_pays_a_cancelled_payment_and_not_one_that_the_bank_rejected(market, file):
+def test_late_debit_settles_the_cancelled_payment_and_not_the_rejected_one(market, file):
     market.answer(file, "PART", payments=[(market.payments(file)[0], "RJCT")])
     market.end_days(4)
     market.succeed(*cancel(file))
@@ -124,14 +124,14 @@ def test_later_debit_pays_a_cancelled_payment_and_not_one_that_the_bank_rejected
     assert market.reconciles(day)
 
 
-def test_debit_of_a_payment_that_the_bank_rejected_is_not_taken_from_the_seller(market, file):
+def test_debit_of_a_rejected_payment_is_not_charged_to_the_seller(market, file):
     market.answer(file, "RJCT")
     market.end_day(debit(1_000, end_to_end_id=market.payments(file)[0]))
     assert market.available() == {"a": SALES, "b": SALES}
     assert len(market.debits_in_suspense()) == 1
 
 
-def test_payment_that_is_paid_late_and_returned_leaves_the_seller_their_balance(market, file):
+def test_payment_debited_late_and_then_returned_restores_the_sellers_balance(market, file):
     market.end_days(4)
     market.succeed(*cancel(file))
     market.run_connector()
@@ -145,7 +145,7 @@ def test_payment_that_is_paid_late_and_returned_leaves_the_seller_their_balance(
 
 
 @pytest.mark.parametrize("crash_point", ["decisions: recorded", "decisions: applied"])
-def test_cancellation_outlasts_a_crash_and_the_loss_of_the_journal(market, file, crash_point):
+def test_cancellation_survives_a_crash_and_the_loss_of_the_journal(market, file, crash_point):
     market.end_days(4)
     market.succeed(*cancel(file, market.payments(file)[0]))
     assert die(market.connector, crash_point, market.connector.reader.read_new)

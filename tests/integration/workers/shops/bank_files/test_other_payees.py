@@ -57,7 +57,7 @@ def test_account_in_a_notification_is_compared_and_reviewed_once(market, file):
     assert reviews(market) == []
 
 
-def test_operators_who_handled_the_file_cannot_end_its_review_alone(market, file):
+def test_operator_who_handled_the_file_cannot_close_its_review_alone(market, file):
     market.end_days(2)
     market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
     market.run_connector()

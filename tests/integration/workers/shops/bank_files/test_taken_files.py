@@ -1,4 +1,4 @@
-"""A taken file meets a debit under another id, a debit to another account, and a cancellation."""
+"""Payment files that an operator downloads for manual banking: unexpected debits, and cancellation."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def withdraw_and_take(market, amount_minor, operator="linus"):
     return download.taken.file
 
 
-def test_a_debit_under_another_id_warns_the_signer_of_that_file_but_not_of_a_later_one(market):
+def test_matching_debit_warns_against_signing_that_file_but_not_later_ones(market):
     file = withdraw_and_take(market, 1_000)
     market.end_day(debit(1_000, batch="THE-BANKS-OWN-ID"))
     later = withdraw_and_take(market, 1_000)
@@ -32,7 +32,7 @@ def test_a_debit_under_another_id_warns_the_signer_of_that_file_but_not_of_a_lat
 
 
 @pytest.mark.parametrize("loses_journal", [False, True], ids=["", "after a restore"])
-def test_the_operator_who_took_a_file_cannot_end_its_review_alone(market, monkeypatch, loses_journal):
+def test_operator_who_downloaded_a_file_cannot_close_its_review_alone(market, monkeypatch, loses_journal):
     if loses_journal:
         # A restore loses the take from the action log.
         monkeypatch.setattr("banks.iso20022.payments.request_store.log_take", lambda *_: True)
@@ -45,7 +45,7 @@ def test_the_operator_who_took_a_file_cannot_end_its_review_alone(market, monkey
     assert market.cli(*review, "--operator", "ada").exit_code == 0
 
 
-def test_the_first_taker_of_a_resent_file_has_handled_it_too(market):
+def test_first_downloader_of_a_resent_file_cannot_close_its_review_alone(market):
     file = withdraw_and_take(market, 1_000)
     market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
     market.write()
@@ -57,7 +57,7 @@ def test_the_first_taker_of_a_resent_file_has_handled_it_too(market):
     assert "needs two operators" in market.cli(*review, "--operator", "linus").err
 
 
-def test_a_taken_file_that_is_cancelled_returns_its_money_and_is_in_no_later_take(market):
+def test_cancelled_download_returns_its_money_and_is_not_downloaded_again(market):
     file = withdraw_and_take(market, 4_000)
     result = market.succeed("bank", "files", "resolve", file, "--outcome", "cancel", *EVIDENCE)
     market.run_connector()

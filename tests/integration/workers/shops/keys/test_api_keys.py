@@ -33,14 +33,14 @@ def keygen(folder, *arguments):
     )
 
 
-def test_a_generated_key_is_printed_alone_and_only_its_public_half_is_stored(set_up, harness, shop):
+def test_generated_key_is_printed_and_only_its_public_half_stored(set_up, harness, shop):
     ran = set_up(*ADD, shop, "--scope", "orders")
     key = parse_bearer_key(ran.out.strip())
     plant(ran.out.strip().removeprefix(f"hf_{shop}_"))
     assert ran.exit_code == 0
     assert key.shop_id == shop
     assert bytes(harness.value(STORED, shop=shop)) == key.public
-    [listed] = [key for key in set_up("shop", "key", "list", shop, "--json").json if key["is_bearer"]]
+    [listed] = [row for row in set_up("shop", "key", "list", shop, "--json").json if row["is_bearer"]]
     assert listed["scopes"] == ["orders"]
     assert listed["key_id"] in ran.err
     assert "API key" in set_up("shop", "key", "list", shop).out
@@ -70,7 +70,7 @@ def test_no_key_is_printed_if_it_was_not_registered(set_up):
     assert "hf_" not in ran.out + ran.err
 
 
-def test_the_client_generates_a_key_whose_public_half_an_operator_registers(set_up, harness, shop, tmp_path):
+def test_client_generated_key_can_be_registered_by_its_public_half(set_up, harness, shop, tmp_path):
     public = keygen(tmp_path, "--bearer", shop).stdout.strip()
     file = tmp_path / f"{shop}.api-key"
     key = parse_bearer_key(file.read_text().strip())
@@ -86,7 +86,7 @@ def test_the_client_generates_a_key_whose_public_half_an_operator_registers(set_
 
 
 @pytest.mark.parametrize(("first", "second"), [("key", "api-key"), ("api-key", "key")])
-def test_a_key_is_either_a_signing_key_or_an_api_key(set_up, shop, first, second):
+def test_key_cannot_be_both_a_signing_key_and_an_api_key(set_up, shop, first, second):
     key = ("add", shop, "--scope", "orders", "--ed25519", a_public_key())
     assert set_up("shop", first, *key).exit_code == 0
     refused = set_up("shop", second, *key)

@@ -26,7 +26,7 @@ def name_on_page(harness, token):
     return link and link.shop_name
 
 
-def test_enabling_again_changes_only_the_name_and_disabling_ends_the_links(set_up, harness, shop):
+def test_reenabling_changes_only_the_name_and_disabling_invalidates_links(set_up, harness, shop):
     key = ("--ed25519", a_public_key())
     assert set_up(*ENABLE, shop, "--name", "Acme", *key).exit_code == 0
     token = add_link(harness, shop, "s-1")
@@ -41,7 +41,7 @@ def test_enabling_again_changes_only_the_name_and_disabling_ends_the_links(set_u
     assert "was not enabled" in set_up(*DISABLE, shop).out
 
 
-def test_disabling_revokes_every_key_of_the_page_and_none_of_the_shop(set_up, shop):
+def test_disabling_revokes_the_pages_keys_but_not_the_shops(set_up, shop):
     set_up("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key())
     for _ in range(2):
         set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
@@ -49,7 +49,7 @@ def test_disabling_revokes_every_key_of_the_page_and_none_of_the_shop(set_up, sh
     assert active_scopes(set_up, shop) == [["sellers"]]
 
 
-def test_the_pages_key_gets_no_other_scope(set_up, shop):
+def test_page_key_cannot_be_given_another_scope(set_up, shop):
     key = ("--ed25519", a_public_key())
     set_up(*ENABLE, shop, "--name", "Acme", *key)
     refused = set_up("shop", "key", "add", shop, "--scope", "sellers", *key)
@@ -67,14 +67,14 @@ def test_the_pages_key_gets_no_other_scope(set_up, shop):
         (("--name", "a\nb"), "one line"),
     ],
 )
-def test_a_bad_option_is_named(set_up, shop, options, error):
+def test_invalid_option_is_refused_with_a_specific_error(set_up, shop, options, error):
     refused = set_up(*ENABLE, shop, *options)
     assert refused.exit_code != 0, refused.err
     assert error in refused.err, refused.err
     assert active_scopes(set_up, shop) == []
 
 
-def test_the_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, harness, shop):
+def test_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, harness, shop):
     with unfinalized(harness.engine, "0084"):
         refused = set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
     assert refused.exit_code == 1

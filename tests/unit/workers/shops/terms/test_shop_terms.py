@@ -1,4 +1,4 @@
-"""A shop's term is stored, set, recorded and shown. A failure names each place that still lacks it."""
+"""Every shop term is stored, set, recorded and shown. A failure names each file that still lacks it."""
 
 import re
 from dataclasses import asdict, replace
@@ -76,12 +76,12 @@ def find_missing_places(name):
 
 
 @pytest.mark.parametrize("name", _TERMS)
-def test_a_term_is_in_every_place(name):
+def test_every_term_is_stored_settable_recorded_and_shown(name):
     missing = find_missing_places(name)
     assert not missing, "\n".join(missing)
 
 
-def test_a_new_term_lacks_every_place():
+def test_new_term_is_reported_missing_in_all_eight_places():
     assert len(find_missing_places("gift_wrapping")) == 8
 
 
@@ -94,7 +94,7 @@ def test_an_option_changes_only_its_term(name):
 
 
 @pytest.mark.parametrize("name", asdict(_DEFAULTS))
-def test_an_update_keeps_a_term_that_it_does_not_name(name):
+def test_update_keeps_the_terms_that_it_does_not_specify(name):
     assert UpdateShop(shop="acme")._override(_changed(name)) == _changed(name)
 
 
@@ -104,5 +104,5 @@ def test_zero_and_false_turn_a_term_off():
 
 
 def test_terms_that_are_off_are_not_reported():
-    """The audit takes a rule that an action record names as turned on, whatever its value."""
+    """The audit treats any rule that an action record lists as enabled, whatever its value."""
     assert _DEFAULTS.reported() == {"protection_days": 7, "funding": "confirmed", "fee_bps": 0}
