@@ -37,8 +37,8 @@ class Site:
     def open(self, *, with_copy=False, statements=""):
         """`statements` has keys for that section of the profile."""
         system = self.system
-        for one in (self.disk, self.copy, self.received):
-            one.mkdir()
+        for directory in (self.disk, self.copy, self.received):
+            directory.mkdir()
         profile = PROFILE.replace('id = "haus"', f'id = "sim"\nsigning_key = "{self.folder}/bank.key"')
         if with_copy:
             profile += f"copy_command = {json.dumps(['cp', '{path}', f'{self.copy}/{{name}}'])}\n"
@@ -113,7 +113,7 @@ class Site:
     def paid(self):
         sellers = {iban: seller for seller, iban in ACCOUNTS.items()}
         totals = Counter()
-        for payment in (one for file in self.files() for one in file.payments):
+        for payment in (payment for file in self.files() for payment in file.payments):
             totals[sellers[payment.payee_account]] += payment.amount_minor
         return totals
 
@@ -137,7 +137,7 @@ class Site:
 
     def debits(self, files):
         """Return a statement with one debit for each file, which names none of its payments."""
-        totals = {file.message_id: sum(one.amount_minor for one in file.payments) for file in files}
+        totals = {file.message_id: sum(payment.amount_minor for payment in file.payments) for file in files}
         return self.statement(
             *(
                 (f"-{minor / 100:.2f}", {"batch": name, "code": "PMNT/ICDT/ESCT"})
@@ -151,9 +151,9 @@ class Site:
 
     def list_of_the_bank(self):
         rows = [
-            f"{file.message_id},{one.end_to_end_id},{one.amount_minor / 100:.2f},EUR,{one.payee_account}\n"
+            f"{file.message_id},{payment.end_to_end_id},{payment.amount_minor / 100:.2f},EUR,{payment.payee_account}\n"
             for file in self.files()
-            for one in file.payments
+            for payment in file.payments
         ]
         (self.folder / "received.csv").write_text(
             "".join(["file,end_to_end_id,amount,currency,account\n", *rows])
@@ -198,7 +198,7 @@ class Site:
         self.shop.received.clear()
 
     def start(self):
-        stopped = [one for one in self.system.processes.values() if not one.is_running]
+        stopped = [process for process in self.system.processes.values() if not process.is_running]
         for process in stopped:
             process.start()
         for process in stopped:

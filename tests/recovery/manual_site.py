@@ -120,7 +120,8 @@ class Site:
         withdrawal = shop.withdraws(seller, amount_minor, currency="EUR", **password)
         shop.wait_for_event("withdrawal.accepted", withdrawal_id=withdrawal)
         [payment] = wait_until(
-            lambda: [one for one in self.payments() if one.amount_minor == amount_minor], what="its file"
+            lambda: [payment for payment in self.payments() if payment.amount_minor == amount_minor],
+            what="its file",
         )
         details = {"end_to_end_id": payment.end_to_end_id, "code": "PMNT/ICDT/ESCT"}
         self.send_statement((f"-{amount_minor / 100:.2f}", details))
@@ -148,7 +149,7 @@ class Site:
 
     def findings(self):
         report = json.loads(self.machine.run(f"{self._owner}; holdfast recover report --json; :"))
-        return sorted((one["what"], one["detail"].split()[0]) for one in report["decisions"])
+        return sorted((decision["what"], decision["detail"].split()[0]) for decision in report["decisions"])
 
 
 def open_for_business(site, bank_key):

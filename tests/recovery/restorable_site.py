@@ -96,14 +96,19 @@ class Site:
 
     def paid(self):
         """Return the amounts that the bank has paid, in order."""
-        return [one["amount"] for one in self.system.transfers_at_bank()]
+        return [transfer["amount"] for transfer in self.system.transfers_at_bank()]
 
     def money(self, *sellers):
         """Return each seller's balance less debt."""
         balances = [self.system.balances(self.shop, seller) for seller in sellers]
-        return [one["available"] + one["held"] + one["in_payout"] - one.get("owed", 0) for one in balances]
+        return [
+            balance["available"] + balance["held"] + balance["in_payout"] - balance.get("owed", 0)
+            for balance in balances
+        ]
 
     def displaced(self):
         is_ok, decisions = report(self.system)
         assert not is_ok
-        return {one["subject"].split()[1]: one["detail"] for one in decisions["event_displaced"]}
+        return {
+            decision["subject"].split()[1]: decision["detail"] for decision in decisions["event_displaced"]
+        }

@@ -120,7 +120,7 @@ def trade_on(site, shop):
     """What the restore loses: a carry-over, two payouts from it, a password change and an order."""
     (site.folder / "balances.csv").write_text("seller_id,amount,currency\ns-2,300,EUR\ns-3,200,EUR\n")
     site.values["2026-11-23/7"] = site.entry_of(50_000)
-    site.as_ada(next(one for one in commands_of("backup.md") if "carry-over" in one))
+    site.as_ada(next(command for command in commands_of("backup.md") if "carry-over" in command))
     lost = {"resent": site.pay_out(shop, "s-2", 12_000), "imported": site.pay_out(shop, "s-3", 5_000)}
     secrets = {"old_password": outsider.PASSWORD, "new_password": NEW_PASSWORD}
     event_id, data = shop.seals({"seller_id": "s-2"}, **secrets)
@@ -225,7 +225,7 @@ def check_the_outcome(site, shop, early, lost):
     shop.wait_for_event("withdrawal.rejected", withdrawal_id=stale, reason="wrong_password")
     site.pay_out(shop, "s-3", 15_000)
 
-    assert sorted(one.amount_minor for one in site.payments()) == [1_500, 5_000, 12_000, 15_000]
+    assert sorted(payment.amount_minor for payment in site.payments()) == [1_500, 5_000, 12_000, 15_000]
     available = site.sql("SELECT seller_id, available_minor FROM available_balances ORDER BY 1")
     assert available == [("s-1", 500), ("s-2", 18_000), ("s-3", 0)]
     unmatched = "SELECT 1 FROM bank_debits WHERE booked_as IS NULL"

@@ -45,11 +45,11 @@ def secure_the_sellers(site):
     """The remedy for the lost removal and the lost password change."""
     shop_id = site.shop.id
     sellers = ("guarded", "changed")
-    site.run(*(("seller", "freeze", shop_id, one, "--reason=review", *WHY) for one in sellers))
+    site.run(*(("seller", "freeze", shop_id, seller, "--reason=review", *WHY) for seller in sellers))
     site.run(("seller", "destination", "remove", shop_id, "guarded", "d-2", *WHY))
     site.reject("w-4")
     site.repeat_password("changed")
-    site.run(*(("seller", "unfreeze", shop_id, one, *BY_TWO) for one in sellers))
+    site.run(*(("seller", "unfreeze", shop_id, seller, *BY_TWO) for seller in sellers))
 
 
 def give_the_credit_to_its_order(site, order):

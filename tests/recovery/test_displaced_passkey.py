@@ -69,4 +69,4 @@ def test_the_relay_names_the_seller_and_the_thief_is_not_paid(system, postgres):
     system.holdfast("seller", "destination", "remove", shop.id, "robbed", "d-2", *WHY)
     system.holdfast_of_the_owner(("recover", "resume", "--operator", "ada", "--second-operator", "ben", *WHY))
     settled(shop, honest)
-    assert [one["amount"] for one in system.transfers_at_bank()] == [1_000]
+    assert [transfer["amount"] for transfer in system.transfers_at_bank()] == [1_000]

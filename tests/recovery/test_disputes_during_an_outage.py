@@ -30,7 +30,7 @@ def test_a_dispute_that_got_503_over_the_deadline_still_freezes_the_hold(young_s
             disputed = http.order()
             kept = http.order()
             shop.publish(
-                shop.message(*(shop.event("order.paid", one) for one in (disputed, kept)), batch=True)
+                shop.message(*(shop.event("order.paid", order) for order in (disputed, kept)), batch=True)
             )
             release_at = datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
             dispute = {"dispute_id": fresh("d"), "order_id": disputed["order_id"], "reason": "it never came"}

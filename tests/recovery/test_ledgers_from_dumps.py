@@ -52,7 +52,7 @@ def what_objects(engine: Engine) -> set[str]:
     environment = Environment(Resource.DATABASE)
     reports = {
         "running worker": DatabaseWatch(engine, Availability(), threading.Event())._ask(),
-        "doctor": [one for one in check_database() if not one.ok],
+        "doctor": [finding for finding in check_database() if not finding.ok],
     }
     try:
         check_deployment(engine, environment.settings)

@@ -57,7 +57,9 @@ class MovingSite(Site):
         self.new = new
         passwords = self.folder / "pgpass"
         passwords.write_text(
-            "".join(f"*:{port_of(one)}:*:*:{login_of(one.url('')).password}\n" for one in (self.old, new))
+            "".join(
+                f"*:{port_of(server)}:*:*:{login_of(server.url('')).password}\n" for server in (self.old, new)
+            )
         )
         passwords.chmod(0o600)
         programs = find_database()
@@ -190,9 +192,9 @@ def trade_after(site, shop):
     site.as_owner(doctor)
     assert "not checked" not in site.as_owner(audit)
     wait_until(lambda: len(site.payments()) >= 2, what="the file of the request that waited")
-    for one in site.payments():
-        details = {"end_to_end_id": one.end_to_end_id, "code": "PMNT/ICDT/ESCT"}
-        site.send_statement((f"-{one.amount_minor / 100:.2f}", details))
+    for payment in site.payments():
+        details = {"end_to_end_id": payment.end_to_end_id, "code": "PMNT/ICDT/ESCT"}
+        site.send_statement((f"-{payment.amount_minor / 100:.2f}", details))
     shop.wait_for_events(lambda event: event.type == "payout.settled", 2)
     site.sell(shop, 5_000)
     # The new cluster reaches the old one's transaction ids, and nothing may count or be chained twice.
@@ -201,7 +203,7 @@ def trade_after(site, shop):
         connection.execute(GROW_OLD.encode())
     site.pay_out(shop, "s-1", 8_000)
 
-    assert sorted(one.amount_minor for one in site.payments()) == [2_000, 4_000, 8_000]
+    assert sorted(payment.amount_minor for payment in site.payments()) == [2_000, 4_000, 8_000]
     assert site.sql("SELECT seller_id, available_minor FROM available_balances") == [("s-1", 1_000)]
     assert site.sql("SELECT 1 FROM forgotten") == []
     site.as_owner(f"holdfast audit && {audit} && holdfast reconcile")

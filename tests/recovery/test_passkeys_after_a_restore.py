@@ -168,7 +168,7 @@ def test_a_restore_lets_no_thief_past_a_passkey(system, postgres, api):
     send_newer_requests()
     for market in markets:
         market.check_outcomes()
-    paid = [(one["destination"]["iban"], one["amount"]) for one in system.transfers_at_bank()]
+    paid = [(transfer["destination"]["iban"], transfer["amount"]) for transfer in system.transfers_at_bank()]
     assert paid == [(ACCOUNT["iban"], AMOUNT)] * sum(len(market.withdrawals) for market in markets)
     assert report(system) == (True, {})
     assert system.broken_promises() == []

@@ -102,9 +102,9 @@ def hear_statement_again(system: System, *orders: dict[str, Any]) -> None:
     wanted = {order["bank_reference"] for order in orders}
     for _ in range(300):
         _, decisions = report(system)
-        if {one["subject"] for one in decisions.get("credit_without_order", [])} == wanted:
+        if {decision["subject"] for decision in decisions.get("credit_without_order", [])} == wanted:
             break
-    assert {one["subject"] for one in decisions["credit_without_order"]} == wanted
+    assert {decision["subject"] for decision in decisions["credit_without_order"]} == wanted
 
 
 def say_again(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], forgotten: Afterwards) -> None:

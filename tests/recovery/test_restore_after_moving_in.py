@@ -25,7 +25,7 @@ def transfer(system):
     """Pay in the sellers' 100.00, and return its entry."""
 
     def in_suspense():
-        return [one["statement_line"] for one in system.holdfast_json("suspense", "list")]
+        return [row["statement_line"] for row in system.holdfast_json("suspense", "list")]
 
     system.buyers_pay({"bank_reference": "MOVE IN", "amount": 10_000, "currency": "CNY"})
     eventually(in_suspense, "the transfer arrives")

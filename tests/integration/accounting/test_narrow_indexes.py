@@ -54,7 +54,9 @@ def find_orders(connection, query, *, quoting=""):
                  'amount_minor', 100, 'currency', 'EUR', 'text', CAST(:quoting AS text))) AS c,
              LATERAL ({query} OFFSET 0) AS found
     """)
-    return with_few_rows_read(connection, lambda one: set(one.scalars(statement, {"quoting": quoting})))
+    return with_few_rows_read(
+        connection, lambda session: set(session.scalars(statement, {"quoting": quoting}))
+    )
 
 
 def test_a_buyers_unpaid_orders_include_those_charged_back(connection):
@@ -75,4 +77,4 @@ def test_a_text_quotes_unpaid_orders_with_and_without_punctuation(connection, qu
 
 
 def test_recovery_finds_unmatched_credits_but_no_booked_one(connection):
-    assert [one.statement_line for one in with_few_rows_read(connection, find_open_credits)] == ["7"]
+    assert [credit.statement_line for credit in with_few_rows_read(connection, find_open_credits)] == ["7"]

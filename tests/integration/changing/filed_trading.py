@@ -84,7 +84,9 @@ class Shop(CardShop):
         return self.order(splits=splits, provider=None, provider_reference=None)
 
     def order_data(self, amount=10_000, **changes):
-        return {name: one for name, one in super().order_data(amount, **changes).items() if one is not None}
+        return {
+            name: value for name, value in super().order_data(amount, **changes).items() if value is not None
+        }
 
     def pay(self, order, amount=None, **more):
         return self.entry(amount or order["amount"], order["bank_reference"], **more)

@@ -196,11 +196,13 @@ def problems_of(migration: Migration) -> list[str]:
 def _problems_of_repeating(migration: Migration) -> list[str]:
     """An autocommit block commits all before it, and after a lock timeout the whole migration runs again."""
     statements = migration.statements
-    last = max((number for number, one in enumerate(statements) if not one.in_transaction), default=0)
+    last = max(
+        (number for number, statement in enumerate(statements) if not statement.in_transaction), default=0
+    )
     return [
         f"is committed early, and fails when the migration is repeated after a lock timeout: {sql[:160]}"
-        for one in statements[:last]
-        if _FAILS_THE_SECOND_TIME.search(sql := " ".join(one.sql.split()))
+        for statement in statements[:last]
+        if _FAILS_THE_SECOND_TIME.search(sql := " ".join(statement.sql.split()))
     ]
 
 

@@ -57,8 +57,8 @@ def differences(then, now, place):
         for name in [*then, *(ADDED_FIGURES & now.keys() - then.keys())]:
             yield from differences(then.get(name, 0), now.get(name), f"{place}, {name}")
     elif isinstance(then, list) and isinstance(now, list):
-        for number, (one, other) in enumerate(zip(then, now, strict=False), start=1):
-            yield from differences(one, other, f"{place}, item {number}")
+        for number, (item, other) in enumerate(zip(then, now, strict=False), start=1):
+            yield from differences(item, other, f"{place}, item {number}")
         if len(then) != len(now):
             yield f"{place}: had {len(then)} items, and has {len(now)}"
     elif then != now:
@@ -74,7 +74,7 @@ def csv_differences(then, now, place):
 
     def records(header, *rows):
         cells = [zip(header, row, strict=True) for row in rows]
-        return [{name: float(one or 0) if name in added else one for name, one in row} for row in cells]
+        return [{name: float(cell or 0) if name in added else cell for name, cell in row} for row in cells]
 
     yield from differences(records(*then), records(*now), place)
 
@@ -103,7 +103,7 @@ def test_closed_periods_have_the_same_values_in_the_same_columns(filed, upgraded
 @pytest.mark.matrix(keep=2)
 def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
     def add(balances, header, *rows):
-        for row in (dict(zip(header, one, strict=True)) for one in rows):
+        for row in (dict(zip(header, row, strict=True)) for row in rows):
             balances[row["shop"], row["account"], row["currency"]] += Decimal(row["debit"]) - Decimal(
                 row["credit"]
             )
@@ -126,7 +126,7 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
 def test_safeguarding_and_reconciliation_give_each_day_the_same_figures(folder, databases, monkeypatch):
     printed = filed_reports.load(folder / daily_checks.CHECKS)
     changed = []
-    assert {one["exit_code"] for one in printed.values()} == {0, 1}
+    assert {report["exit_code"] for report in printed.values()} == {0, 1}
     with upgrading(folder / daily_checks.DATABASE, databases, monkeypatch):
         for command, then in printed.items():
             changed += differences(then, daily_checks.run_check(command), command)

@@ -52,7 +52,7 @@ def carried_out(url: str) -> list[Migration]:
             sent.clear()
             command.upgrade(migrations._config(connection), script.revision)
             connection.commit()
-            statements = tuple(one for one in sent if not _ALEMBICS_OWN.search(one.sql))
+            statements = tuple(statement for statement in sent if not _ALEMBICS_OWN.search(statement.sql))
             after = _files(connection)
             made.append(
                 Migration(
@@ -93,7 +93,7 @@ def test_the_names_of_the_files_give_the_order_in_which_alembic_runs_them() -> N
 def test_no_migration_keeps_the_workers_waiting_or_breaks_the_release_before(blank: str) -> None:
     made = carried_out(blank)
     assert made, "there are migrations after the first release"
-    assert {one.revision: problems_of(one) for one in made if problems_of(one)} == {}
+    assert {migration.revision: problems_of(migration) for migration in made if problems_of(migration)} == {}
 
 
 @pytest.mark.parametrize(

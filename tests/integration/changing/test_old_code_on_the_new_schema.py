@@ -83,11 +83,11 @@ def nothing_is_wrong(engine: Engine) -> None:
     assert find_violations(engine) == {}
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
         findings = [
-            one
-            for one in run_audit(connection)
-            if "transaction_timestamp()" not in one.check.statement
+            finding
+            for finding in run_audit(connection)
+            if "transaction_timestamp()" not in finding.check.statement
             # What was recorded moved holds into the past, and their postings not.
-            and one.check.name != "holds_are_as_posted"
+            and finding.check.name != "holds_are_as_posted"
         ]
     assert len(findings) > 10
     assert [finding for finding in findings if finding.violations] == []

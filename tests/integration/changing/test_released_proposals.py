@@ -96,10 +96,10 @@ def test_a_database_with_pending_proposals_upgrades_and_executes_them(team):
     assert owner("migrate", "--finalize").exit_code == 0
 
     listed = ben("proposal", "list", "--json").json
-    assert [one | {"expires_at": 0} for one in listed] == [
-        one | {"expires_at": 0} for one in recorded["listed"]
+    assert [proposal | {"expires_at": 0} for proposal in listed] == [
+        proposal | {"expires_at": 0} for proposal in recorded["listed"]
     ]
-    pending = {one["command"]: str(one["proposal"]) for one in reversed(listed)}
+    pending = {proposal["command"]: str(proposal["proposal"]) for proposal in reversed(listed)}
     assert "amount=2000.00 EUR" in ben("proposal", "show", pending["claim add"]).out
     with approvals(owner.url):
         done = {name: ben("proposal", "approve", number, "--json") for name, number in pending.items()}
@@ -113,7 +113,8 @@ def test_a_database_with_pending_proposals_upgrades_and_executes_them(team):
     assert done["shop destination add"].json["account"].endswith("3000")
     assert done["shop close"].json["state"] == "closing"
     assert done["operator production"].json == {"production": False}
-    actions = [one for one in ben("actions", "list", "--json").json if one["proposal_id"]]
-    assert [(one["action"], one["database_login"], one["details"]["second_operator"]) for one in actions] == [
-        (one["effect"][0]["action"], ada.login, "ben") for one in listed
-    ]
+    actions = [action for action in ben("actions", "list", "--json").json if action["proposal_id"]]
+    assert [
+        (action["action"], action["database_login"], action["details"]["second_operator"])
+        for action in actions
+    ] == [(proposal["effect"][0]["action"], ada.login, "ben") for proposal in listed]

@@ -57,9 +57,9 @@ class DisputesAndRefunds(ModelComparison):
         emitted = self._send("send_buyer_requests", event)
         refusal = self.books.refusal(order, refunds)
         assert types_of(emitted)["refund.accepted"] == (refusal is None)
-        assert [one.data["reason"] for one in emitted if one.type == "refund.rejected"] == [refusal] * bool(
+        assert [event.data["reason"] for event in emitted if event.type == "refund.rejected"] == [
             refusal
-        )
+        ] * bool(refusal)
         if refusal is None:
             self._give_back(order, refunds, refund_id)
 

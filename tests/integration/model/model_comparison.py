@@ -64,7 +64,7 @@ def step(
 
 def steps_of(*parts: type) -> list[Step]:
     """Return the steps that classes define, in the order of their text, since a seed chooses by it."""
-    return [one for part in parts for method in vars(part).values() for one in getattr(method, "steps", [])]
+    return [step for part in parts for method in vars(part).values() for step in getattr(method, "steps", [])]
 
 
 class ModelComparison(RuleBasedStateMachine):

@@ -118,11 +118,11 @@ class OrdersAndCredits(TimePasses):
         scheduled = self.books.deliver(order, named or sellers)
         assert types_of(emitted)["delivery.rejected"] == (not scheduled)
         assert {
-            one.data["seller_id"]: (
-                datetime.fromisoformat(one.data["release_at"]) - BEGINNING
+            event.data["seller_id"]: (
+                datetime.fromisoformat(event.data["release_at"]) - BEGINNING
             ).total_seconds()
-            for one in emitted
-            if one.type == "hold.scheduled"
+            for event in emitted
+            if event.type == "hold.scheduled"
         } == {seller: order.holds[seller].release_at for seller in scheduled}
 
     @step(when=lambda self: self.books.orders, pick=PICK)
@@ -236,11 +236,13 @@ class OrdersAndCredits(TimePasses):
         Off a refund that has failed it would be taken first, which these books do not know.
         """
         spare = self.books.spare_credits
-        failed = [one.order for one in self.books.refunds if one.state not in {"settled", *OPEN_AT_BANK}]
+        failed = [
+            refund.order for refund in self.books.refunds if refund.state not in {"settled", *OPEN_AT_BANK}
+        ]
         return [
-            one
-            for one in self._paid_alone()
-            if one.funded and not spare[one.data["bank_reference"]] and one not in failed
+            order
+            for order in self._paid_alone()
+            if order.funded and not spare[order.data["bank_reference"]] and order not in failed
         ]
 
     def _paid_alone(self) -> list[Order]:

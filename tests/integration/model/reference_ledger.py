@@ -227,10 +227,10 @@ class ReferenceLedger:
 
     def cancel(self, order: Order) -> bool:
         in_suspense = self.spare_credits[order.data["bank_reference"]] and not order.cancelled
-        refunds = [one for one in self.refunds if one.order is order]
+        refunds = [refund for refund in self.refunds if refund.order is order]
         if (
             order.funded
-            or any(one.state in OPEN_AT_BANK for one in refunds)
+            or any(refund.state in OPEN_AT_BANK for refund in refunds)
             or in_suspense
             or any(h.state == "released" for h in order.holds.values())
         ):
@@ -310,11 +310,11 @@ class ReferenceLedger:
             if not order.funded:
                 lost -= sum(hold.left for hold in order.holds.values() if hold.is_open)
                 unpaid = [
-                    one
-                    for one in self.refunds
-                    if one.order is order and one.state not in {"settled", "cancelled"}
+                    refund
+                    for refund in self.refunds
+                    if refund.order is order and refund.state not in {"settled", "cancelled"}
                 ]
-                lost -= sum(sum(one.parts.values()) for one in unpaid)
+                lost -= sum(sum(refund.parts.values()) for refund in unpaid)
         fees = accounts.get(("", "fees"), 0)
         recovered = accounts.get(("", "recovered"), 0)
         return max(0, min(fees, fees + recovered - self.owed.total() - lost))

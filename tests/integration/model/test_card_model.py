@@ -77,7 +77,7 @@ class Cards(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def something_happens(self, data):
-        possible = [one for one in steps_of(Cards) if one.can_happen(self)]
+        possible = [step for step in steps_of(Cards) if step.can_happen(self)]
         chosen = data.draw(st.sampled_from(possible), label="step")
         getattr(self, chosen.name)(
             **{name: data.draw(need, label=name) for name, need in chosen.needs.items()}
@@ -114,7 +114,7 @@ class Cards(RuleBasedStateMachine):
             asked = refund_requested(
                 self.shop.id, payment.order, {"s-1": amount}, refund_id=(id_ := fresh("r"))
             )
-            if any(one.type == "refund.accepted" for one in self.harness.send_buyer_requests(asked)):
+            if any(event.type == "refund.accepted" for event in self.harness.send_buyer_requests(asked)):
                 payment.refunded += amount
                 if fee is None and self._settle_by_hand(id_):
                     self.deposits += amount
@@ -159,7 +159,7 @@ class Cards(RuleBasedStateMachine):
     def a_part_arrives_perhaps_again(self, pick, part):
         payout = self._payout(pick)
         data = payout.parts[part % len(payout.parts)]
-        payout.unsent = [one for one in payout.unsent if one is not data]
+        payout.unsent = [unsent for unsent in payout.unsent if unsent is not data]
         self.harness.send_bank_events(provider_settled(data))
 
     @step(when=lambda self: self.books.payouts, pick=PICK)
@@ -205,8 +205,8 @@ class Cards(RuleBasedStateMachine):
         self.shop.scan()
         books = self.books
         balances = self.shop.balances()
-        assert self.shop.credited(*(one.order for one in books.payments)) == [
-            one.credited for one in books.payments
+        assert self.shop.credited(*(payment.order for payment in books.payments)) == [
+            payment.credited for payment in books.payments
         ]
         names = ("fees", "provider_reserve", "clearing", "suspense", "refundable")
         assert [balances.get(name, 0) for name in names] == [
@@ -236,7 +236,7 @@ class Cards(RuleBasedStateMachine):
             return None
 
     def _charged_back(self):
-        return [one for one in self.books.payments if one.credited < one.order["amount"]]
+        return [payment for payment in self.books.payments if payment.credited < payment.order["amount"]]
 
     def _payout(self, pick):
         return self.books.payouts[pick % len(self.books.payouts)]

@@ -88,7 +88,7 @@ class WithdrawalsAtTheBank(ModelComparison):
             self._ring(asking)
             self._bank_was_asked()
 
-    @step(when=lambda self: any(one.state == "settled" for one in self.books.at_bank), pick=PICK)
+    @step(when=lambda self: any(transfer.state == "settled" for transfer in self.books.at_bank), pick=PICK)
     def a_settled_transfer_comes_back(self, pick: int) -> None:
         settled = [at_bank for at_bank in self.books.at_bank if at_bank.state == "settled"]
         back = settled[pick % len(settled)]

@@ -31,7 +31,7 @@ class Workflow(OrdersAndCredits, DisputesAndRefunds, WithdrawalsAtTheBank):
 
     @rule(data=st.data())
     def something_happens(self, data: st.DataObject) -> None:
-        possible = [one for one in _STEPS if one.can_happen(self)]
+        possible = [step for step in _STEPS if step.can_happen(self)]
         chosen = data.draw(st.sampled_from(possible), label="step")
         needed = {name: data.draw(need, label=name) for name, need in chosen.needs.items()}
         getattr(self, chosen.name)(**needed)

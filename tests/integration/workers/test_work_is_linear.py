@@ -70,23 +70,30 @@ def work_by_stage(harness, shop, size) -> dict[str, Counter]:
     def stage(name, act, events=(), *, answer=None):
         with rows_read(harness.engine) as work[name]:
             emitted = act(*events)
-        assert answer is None or sum(one.type == answer for one in emitted) == size
+        assert answer is None or sum(event.type == answer for event in emitted) == size
 
     harness.send_orders(*(order_paid(shop, order) for order in others))
     harness.send_bank_events(*(bank_credited(credit_data(order)) for order in others))
-    stage("orders", harness.send_orders, [order_paid(shop, one) for one in released], answer="order.held")
-    credits_ = [bank_credited(credit_data(one)) for one in released]
+    stage("orders", harness.send_orders, [order_paid(shop, order) for order in released], answer="order.held")
+    credits_ = [bank_credited(credit_data(order)) for order in released]
     stage("credits", harness.send_bank_events, credits_, answer="order.funded")
     stage("repeated credits", harness.send_bank_events, credits_)
-    stage("early credits", harness.send_bank_events, [bank_credited(credit_data(one)) for one in early])
+    stage("early credits", harness.send_bank_events, [bank_credited(credit_data(order)) for order in early])
     stage("second match", harness.fire_timers, ["match_credits"])
-    stage("late orders", harness.send_orders, [order_paid(shop, one) for one in early], answer="order.funded")
-    debits = [bank_debited(debit_data(one)) for one in charged_back]
+    stage(
+        "late orders",
+        harness.send_orders,
+        [order_paid(shop, order) for order in early],
+        answer="order.funded",
+    )
+    debits = [bank_debited(debit_data(order)) for order in charged_back]
     stage("chargebacks", harness.send_bank_events, debits, answer="order.unfunded")
-    opened = [dispute_opened(shop, one, dispute_id=id_) for one, id_ in zip(disputed, disputes, strict=True)]
+    opened = [
+        dispute_opened(shop, order, dispute_id=id_) for order, id_ in zip(disputed, disputes, strict=True)
+    ]
     stage("disputes", harness.send_buyer_requests, opened, answer="hold.frozen")
     stage("resolutions", harness.send_buyer_requests, [dispute_resolved(shop, id_) for id_ in disputes])
-    refunds = [refund_requested(shop, one, {"s-1": 100}, refund_id=fresh("r")) for one in refunded]
+    refunds = [refund_requested(shop, order, {"s-1": 100}, refund_id=fresh("r")) for order in refunded]
     stage("refunds", harness.send_buyer_requests, refunds, answer="refund.accepted")
     for order in released:
         harness.pass_protection(shop, order["order_id"])

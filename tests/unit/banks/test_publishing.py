@@ -44,5 +44,7 @@ def test_long_texts_make_more_messages_and_none_that_is_refused() -> None:
     assert publisher._publish(events)
     read = [parse_message(message.body, message.content_type) for message in broker.messages]
     assert (
-        [envelope.id for one in read for envelope in one] == source.emitted == [event.id for event in events]
+        [envelope.id for batch in read for envelope in batch]
+        == source.emitted
+        == [event.id for event in events]
     )

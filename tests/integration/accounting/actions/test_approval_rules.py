@@ -218,4 +218,4 @@ def test_discarding_a_banks_message_needs_two_operators(house, engine):
     record(engine, a_message(reason=reason, sender="banks/sim"))
     assert house.ben("proposal", "approve", str(proposal)).out == "2 discarded\n"
     latest = house.ada("actions", "list", "--action", "message_discarded", "--limit", "2", "--json").json
-    assert [one["details"]["second_operator"] for one in latest] == ["ben", "ben"]
+    assert [action["details"]["second_operator"] for action in latest] == ["ben", "ben"]

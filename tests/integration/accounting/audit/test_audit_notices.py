@@ -216,7 +216,9 @@ def test_every_check_has_a_test_that_breaks_it() -> None:
 @pytest.mark.parametrize("name", sorted(_SABOTAGE))
 def test_the_audit_notices(history: Engine, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     # A check of balances depends on the result of `SEALED`; no other check depends on any.
-    monkeypatch.setattr("accounting.audit.run.CHECKS", [one for one in CHECKS if one.name in {name, SEALED}])
+    monkeypatch.setattr(
+        "accounting.audit.run.CHECKS", [check for check in CHECKS if check.name in {name, SEALED}]
+    )
     with history.connect() as connection:
         for statement in _SABOTAGE[name].split(";"):
             if statement.strip():

@@ -95,7 +95,7 @@ class Plan:
 
     def is_lookup(self, node):
         """Return whether an index has a selective key for this scan, whichever the planner chose."""
-        chosen = {one.get("Index Name") for one in nodes_of(node)}
+        chosen = {descendant.get("Index Name") for descendant in nodes_of(node)}
         conditions = node.get("Index Cond", "") + node.get("Recheck Cond", "")
         conditions += without_alternatives(node.get("Filter", ""))
         for index in self.indexes:
@@ -116,7 +116,7 @@ class Plan:
         return set()
 
     def scanned_below(self, node):
-        return {table for one in nodes_of(node) for table in self.scanned(one)}
+        return {table for descendant in nodes_of(node) for table in self.scanned(descendant)}
 
     def repeated_scans(self, node, *, is_repeated=False):
         found = self.scanned(node) if is_repeated else set()
@@ -127,7 +127,7 @@ class Plan:
                     # Also a hashed one: it is repeated as soon as its rows exceed `work_mem`.
                     repeats = True
                 case "Inner" if node["Node Type"] == "Nested Loop":
-                    [outer] = [one for one in children if one["Parent Relationship"] == "Outer"]
+                    [outer] = [child for child in children if child["Parent Relationship"] == "Outer"]
                     repeats = bool(self.scanned_below(outer))
                 case _:
                     repeats = False

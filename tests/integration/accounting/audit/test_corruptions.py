@@ -43,7 +43,7 @@ def corrupt(connection, corruption):
 
 
 @pytest.mark.matrix(keep=4)
-@pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda one: one.name)
+@pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda check: check.name)
 def test_a_corruption_is_found_and_named(
     history: Engine, full_audits: Engine, corruption: Corruption
 ) -> None:
@@ -56,7 +56,7 @@ def test_a_corruption_is_found_and_named(
         mark = mark_of_the_beginning(connection)
         connection.execute(text("SET LOCAL session_replication_role = replica"))
         corrupt(connection, corruption)
-        red_of_new = {one.check.name for one in run_audit(connection, mark=mark) if not one.ok}
+        red_of_new = {finding.check.name for finding in run_audit(connection, mark=mark) if not finding.ok}
         assert red_of_new == set(red)
         if faults := prove_inbox(connection, newest=None).broken:
             red["inbox_was_signed"] = faults

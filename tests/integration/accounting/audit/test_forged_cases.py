@@ -54,7 +54,7 @@ def _freezes(shop):
     freeze = shop.harness.value(
         "SELECT dispute_id FROM disputes WHERE (case_id, state) = ('resolved', 'open')"
     )
-    assert "dispute.accepted" in [one.type for one in send(dispute_resolved(shop.id, freeze, {"a": 100}))]
+    assert "dispute.accepted" in [event.type for event in send(dispute_resolved(shop.id, freeze, {"a": 100}))]
     emptied = cart(shop, "emptied", ("dispute open", A))
     send(refund_requested(shop.id, emptied, A))
     began = cart(shop, "began")
@@ -83,7 +83,7 @@ def _notices_that_wait(shop):
     )
     shop.harness.send_orders(order_paid(shop.id, early))
     rejected = notice_reported(shop.id, orphan, "x", "dispute won", 1, occurred_at="2099-01-01T00:00:00Z")
-    assert [one.type for one in shop.harness.send_buyer_requests(rejected)] == ["notice.rejected"]
+    assert [event.type for event in shop.harness.send_buyer_requests(rejected)] == ["notice.rejected"]
     suspended = cart(shop, "suspended", ("dispute open", A))
     shop.command(SuspendShop(shop=shop.id, why="test"))
     report(shop, suspended, ("dispute open", B), ("dispute won", None))
@@ -108,7 +108,7 @@ def test_honest_cases_pass_the_full_and_the_incremental_audit(books):
     with books.engine.connect() as connection:
         assert prove_inbox(connection, newest=None).broken == ()
         findings = run_audit(connection, mark=mark_of_the_beginning(connection))
-    assert {one.check.name for one in findings if not one.of_new} & BOUNDED == set()
+    assert {finding.check.name for finding in findings if not finding.of_new} & BOUNDED == set()
 
 
 def _notice(change, case_id="open"):
@@ -116,7 +116,7 @@ def _notice(change, case_id="open"):
 
 
 def _case(case_id, change, columns=("card_case", "booked_card_case")):
-    changes = ", ".join(f"{one} = {one} || '{change}'" for one in columns)
+    changes = ", ".join(f"{column} = {column} || '{change}'" for column in columns)
     return f"UPDATE losses SET {changes} WHERE loss_id = '{case_id}'"
 
 
@@ -256,5 +256,7 @@ def test_an_incremental_audit_reads_a_new_notice_of_a_finished_order_or_of_none(
         with books.engine.connect() as connection:
             mark = mark_of_now(connection, reads_again=timedelta())
             forge(connection, _notice(f"amount_minor = 1, received_at = {received_at}", case_id))
-            found.append({one.check.name for one in run_audit(connection, mark=mark) if not one.ok})
+            found.append(
+                {finding.check.name for finding in run_audit(connection, mark=mark) if not finding.ok}
+            )
     assert found == [set(), {SIGNED} if case_id == "orphan" else {SIGNED, CASES}]

@@ -88,5 +88,5 @@ def test_an_open_order_under_the_key_of_an_old_one_is_found(history: Engine) -> 
             """),
             {"shop": shop, "order": order},
         )
-        found = {one.check.name: one.examples for one in run_audit(connection, mark=mark)}
+        found = {finding.check.name: finding.examples for finding in run_audit(connection, mark=mark)}
     assert found["one_effect_per_business_key"] == (f"order {shop}/{order}",)

@@ -20,7 +20,7 @@ _STATES = ", ".join(f"('{state}')" for state in sorted({*TransferState, *RefundS
 
 
 def every_combination(*columns):
-    return "SELECT * FROM " + ", ".join(f"(VALUES (1), (NULL)) AS {one}({one})" for one in columns)
+    return "SELECT * FROM " + ", ".join(f"(VALUES (1), (NULL)) AS {column}({column})" for column in columns)
 
 
 @pytest.mark.parametrize(

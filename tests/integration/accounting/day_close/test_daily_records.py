@@ -74,7 +74,7 @@ def test_a_day_is_recorded_when_its_statement_has_closed_and_never_changed(
     second, again = recorded(set_up, "reconcile", "--account", account)
     assert (again, second["number"]) == (first, 2)
     assert (second["verdict"], second["difference"]) == ("unexplained", 5)
-    found = next(one for one in set_up("audit", "--json").json["days"] if one.get("account") == account)
+    found = next(day for day in set_up("audit", "--json").json["days"] if day.get("account") == account)
     assert found == second
     assert f"{today()}, sim/{account.upper()}: unexplained" in set_up("audit").out
     assert "unexplained" in set_up("reconcile", "--records").out
@@ -193,9 +193,9 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
     account = fresh("ACC")
     early = credit_data(order_data(splits={"s-1": 11}), account=before, booked_at=f"{today()}T01:00:00Z")
     harness.send_bank_events(bank_credited(early))
-    for one in (before, account):
+    for account_id in (before, account):
         terms = ("--currency", "CNY", "--purpose", "clients")
-        assert set_up("bank", "account", "add", "sim", one, *terms).exit_code == 0
+        assert set_up("bank", "account", "add", "sim", account_id, *terms).exit_code == 0
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
     platform = harness.platform(harness.a_shop())
     balances = dict.fromkeys((before, account), 0)
@@ -220,7 +220,7 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
         paid.clear()
         already = len(bank.submitted)
         harness.send_buyer_requests(refund_requested(platform.shop, order, {"s-1": 3_000}))
-        paid.extend((one.end_to_end_id, 3_000) for one in bank.submitted[already:])
+        paid.extend((transfer.end_to_end_id, 3_000) for transfer in bank.submitted[already:])
         closed = statement_data(account, str(day), balances[account], *amounts)
         harness.send_bank_events(statement_closed(closed | {"statement_id": emitted["statement_id"]}))
         balances[account] += sum(amounts)
@@ -234,7 +234,7 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
         assert set_up(*asked).json == whole
         relay_looks(harness, PausePayoutsOn.NEVER)
         assert set_up(*asked).json == set_up(*asked, "--full").json == whole
-        assert next(one["in_transit"] for one in whole if one["account"] == account)
+        assert next(record["in_transit"] for record in whole if record["account"] == account)
     settled = "SELECT max(CAST(carried ->> 'settled_minor' AS bigint)) FROM day_records WHERE subject = :of"
     assert harness.value(settled, of=f"sim/{account.upper()}") > 0
 
@@ -251,9 +251,9 @@ def test_evidence_is_checked_with_public_keys_alone(
     text_ = Path(ran.json["text"])
     assert text_.read_text().startswith(f"holdfast-evidence-1\nday {yesterday()}\n")
     pack = json.loads(text_.with_suffix(".json").read_text())
-    [of_account] = [one for one in pack["reconciliations"] if one["account"] == account]
+    [of_account] = [record for record in pack["reconciliations"] if record["account"] == account]
     assert (of_account["closing"], of_account["verdict"]) == (660, "ok")
-    [month] = [one for one in pack["month"] if one["currency"] == "PLN"]
+    [month] = [row for row in pack["month"] if row["currency"] == "PLN"]
     assert (month["highest_requirement"], month["lowest_resource"], month["largest_shortfall"]) == (
         700,
         660,
@@ -278,7 +278,7 @@ def test_evidence_is_checked_with_public_keys_alone(
 def test_only_written_evidence_of_the_last_day_resets_its_age(set_up, harness, tmp_path) -> None:
     a_day_passes(harness, an_account(set_up, harness, "CZK"), yesterday(), 0, 700, currency="CZK")
     relay_looks(harness, PausePayoutsOn.NEVER)
-    [gauge] = [one for one in GAUGES if one.name == "holdfast_evidence_age_seconds"]
+    [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_evidence_age_seconds"]
 
     def is_reset_by(*arguments: object) -> bool:
         with harness.engine.connect() as connection:
@@ -344,7 +344,7 @@ def test_a_relay_records_and_pauses_with_its_own_rights_alone(
     use_schema(engine, read_schema())
     Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=DAYS_LATER).record()
     engine.dispose()
-    assert [one["verdict"] for one in recorded(set_up, "reconcile", "--account", account)] == ["ok"]
+    assert [record["verdict"] for record in recorded(set_up, "reconcile", "--account", account)] == ["ok"]
     assert len(pauses(set_up)) == 1
     assert set_up("payouts", "resume", *WHY).exit_code == 0
 

@@ -270,7 +270,7 @@ def test_a_links_hash_can_be_computed_without_our_code(books: Engine, chained: l
         ).all()
     previous = hashlib.sha256(b"holdfast-chain-1").digest()
     for link in links:
-        digest = hashlib.sha256(b"".join(bytes(one) for one in link.row_hashes)).hexdigest()
+        digest = hashlib.sha256(b"".join(bytes(row_hash) for row_hash in link.row_hashes)).hexdigest()
         line = f"holdfast-chain-1|{previous.hex()}|{link.link_id}|{digest}|{link.total_postings}|{link.epoch}"
         assert bytes(link.hash) == hashlib.sha256(line.encode()).digest()
         previous = bytes(link.hash)

@@ -94,7 +94,7 @@ def test_refunds_do_not_count_as_payouts(set_up: Holdfast, harness: Harness) -> 
 
 def test_balances_as_of_a_time_are_those_of_then(set_up: Holdfast, harness: Harness) -> None:
     shop, seller = _some_history(harness)
-    one = ("balances", "--shop", shop, "--seller", seller, "--json")
+    arguments = ("balances", "--shop", shop, "--seller", seller, "--json")
     later = (datetime.now(UTC) + timedelta(days=1)).isoformat()
-    assert set_up(*one, "--as-of", later).json == set_up(*one).json
-    assert set_up(*one, "--as-of", START).json["balances"] == {}
+    assert set_up(*arguments, "--as-of", later).json == set_up(*arguments).json
+    assert set_up(*arguments, "--as-of", START).json["balances"] == {}

@@ -29,7 +29,9 @@ pytestmark = pytest.mark.typed_names
 
 
 def waiting(person: Person, command: str) -> list[dict[str, Any]]:
-    return [one for one in person("proposal", "list", "--json").json if one["command"] == command]
+    return [
+        proposal for proposal in person("proposal", "list", "--json").json if proposal["command"] == command
+    ]
 
 
 def test_dual_control_action_is_proposed_by_one_login_and_executed_by_another(
@@ -204,9 +206,9 @@ def test_two_support_operators_cannot_approve_moving_money(house: House, harness
     approve = ("withdrawal", "approve", shop, "w-1", "--why", "x")
     sue = house.team.login("sue")
     tom = house.team.login("tom")
-    for one in (sue, tom):
+    for operator in (sue, tom):
         hired = house.ada(
-            "operator", "add", one.name, "--login", one.login, "--role", "support", "--json"
+            "operator", "add", operator.name, "--login", operator.login, "--role", "support", "--json"
         ).json
         assert house.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
     assert "it needs a second operator" in sue(*approve).out
@@ -283,12 +285,12 @@ def test_approval_expiry_and_removal_are_one_after_the_other(house: House, harne
         (ids[2], "UPDATE operators SET removed_at = now() WHERE name = 'eve' AND %s > 0", "no operator"),
     ):
         opener = house.ben if first == approve else house.owner
-        with psycopg.connect(opener.url) as one, psycopg.connect(eve.url) as other:
-            one.execute(first.encode(), [number])
+        with psycopg.connect(opener.url) as blocker, psycopg.connect(eve.url) as other:
+            blocker.execute(first.encode(), [number])
             with ThreadPoolExecutor(1) as beside:
                 second = beside.submit(other.execute, approve, [number])
                 wait_until_blocked(house.owner.url, eve.login)
-                one.commit()
+                blocker.commit()
                 with pytest.raises(psycopg.Error, match=refusal):
                     second.result(30)
     assert house.ben("proposal", "approve", str(ids[0])).exit_code == 0

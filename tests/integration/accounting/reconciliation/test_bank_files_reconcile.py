@@ -26,7 +26,7 @@ def receive(content, connector, harness, holdfast):
     feed = JournalFeed(connector.engine)
     while events := feed.wait(threading.Event(), 100, 0):
         harness.send_bank_events(
-            *(an_event("/banks/haus", one.type, dict(one.data), event_id=one.id) for one in events)
+            *(an_event("/banks/haus", event.type, dict(event.data), event_id=event.id) for event in events)
         )
         feed.mark_published(events, "")
     with connector.engine.begin() as connection:
@@ -65,7 +65,7 @@ def test_batches_of_credits_and_payouts_reconcile(set_up, make_harness, engine, 
         harness.send_orders(*(order_paid(platform.shop, order) for order in orders))
         paid = [tx("10.00", orders[0]["bank_reference"]), tx("20.00", orders[1]["bank_reference"])]
         assert deliver("5", "35", "30.00", paid) == (3_500, 3_500, [], [])
-        assert [one.type for one in harness.emitted].count("order.funded") == 2
+        assert [event.type for event in harness.emitted].count("order.funded") == 2
         for order in orders:
             harness.pass_protection(platform.shop, order["order_id"])
         harness.fire_timers()
@@ -76,7 +76,7 @@ def test_batches_of_credits_and_payouts_reconcile(set_up, make_harness, engine, 
             tx(amount, e2e=id_) for amount, id_ in zip(("12.00", "13.00"), connector.paid(), strict=True)
         ]
         assert deliver("35", "10", "-25.00", payouts) == (1_000, 1_000, [], [])
-    emitted = [one.type for one in harness.emitted]
+    emitted = [event.type for event in harness.emitted]
     assert emitted.count("payout.settled") == 2
     assert emitted.count("order.unfunded") == 0
 
@@ -95,7 +95,7 @@ def test_each_currency_of_one_iban_reconciles(set_up, harness, engine, tmp_path)
     with closing(connector.kept):
         receive(camt053(*blocks), connector, harness, set_up)
     found = [reconciled(set_up, name) for name in (account, f"{account}/USD")]
-    assert [(one["currency"], one["ledger"], one["ok"]) for one in found] == [
+    assert [(row["currency"], row["ledger"], row["ok"]) for row in found] == [
         ("EUR", 1000, True),
         ("USD", 700, True),
     ]

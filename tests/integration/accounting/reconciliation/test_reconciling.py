@@ -76,7 +76,7 @@ def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
     closed = statement_data(account, str(today()), 500, 10_000, 70, -40, statement_id=statement)
     harness.send_bank_events(statement_closed(closed))
     found = reconciled(set_up, account)
-    ids = [one.end_to_end_id for one in bank.submitted]
+    ids = [transfer.end_to_end_id for transfer in bank.submitted]
     assert (found["opening"], found["closing"], found["ledger"]) == (500, 10_530, 2_530)
     assert found["in_transit"] == [
         {"what": "payout_settled", "amount": 5_000, "id": ids[0]},
@@ -165,7 +165,7 @@ def test_a_gap_is_accepted_by_the_statements_numbers_or_the_connectors_calendar(
             todo = find_cases(connection, TaskKind.MISSING_STATEMENTS, Overdue(60, 60), None).items
             accounts = find_operating_accounts(connection, comparable(account))
             found = [
-                all(one.ok for one in reconcile_accounts(connection, accounts, day))
+                all(result.ok for result in reconcile_accounts(connection, accounts, day))
                 for day in (date(2020, 11, 17), date(2020, 11, 19))
             ]
         assert any(bank in case["detail"] for case in todo), "years of silence"
@@ -220,7 +220,9 @@ def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
         bank.pass_days()
         connector.reader.read_new()
         while events := feed.wait(threading.Event(), 100, 0):
-            harness.send_bank_events(*(an_event("/banks/haus", one.type, dict(one.data)) for one in events))
+            harness.send_bank_events(
+                *(an_event("/banks/haus", event.type, dict(event.data)) for event in events)
+            )
             feed.mark_published(events, "")
         with engine.begin() as connection:
             commands = [*find_commands(connection, profile)]
@@ -244,7 +246,7 @@ def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
         assert connector.write() == 1
         bank.do("POST", "/drop/scan")  # the bank collects the payment files
         found = a_day_ends()
-    assert "payout.settled" in [one.type for one in harness.emitted]
+    assert "payout.settled" in [event.type for event in harness.emitted]
     assert (found["closing"], found["ledger"], found["in_transit"]) == (opening, opening, [])
     said = f"account {MockBank.ACCOUNT} of bank haus was registered automatically by its first statement"
     assert said in set_up("audit", "--json").json["notices"]

@@ -43,8 +43,8 @@ VERIFIED = "Zebedee Ignatius Quillfeather"
 PLANTED = {
     "verified name": VERIFIED,
     **{
-        f"{name} {key}": one[key]
-        for name, one in (("paid", PAID), ("unpaid", UNPAID))
+        f"{name} {key}": account[key]
+        for name, account in (("paid", PAID), ("unpaid", UNPAID))
         for key in ("iban", "holder_name")
     },
     "paid mask": mask_iban(PAID["iban"]),
@@ -119,7 +119,9 @@ class Installation:
         self.bank.receive(name, content)
         feed = JournalFeed(self.harness.engine)
         while events := feed.wait(threading.Event(), 100, 0):
-            self.harness.send_bank_events(*(an_event("/banks/haus", one.type, one.data) for one in events))
+            self.harness.send_bank_events(
+                *(an_event("/banks/haus", event.type, event.data) for event in events)
+            )
             feed.mark_published(events, "")
 
     def retain(self):
@@ -142,8 +144,8 @@ class Installation:
         found = {
             place: {
                 name
-                for name, one in self.secrets.items()
-                if any(s.encode() in content for s in spellings(one))
+                for name, secret in self.secrets.items()
+                if any(s.encode() in content for s in spellings(secret))
             }
             for place, content in places.items()
         }
@@ -164,7 +166,7 @@ def installation(
     monkeypatch.setenv("HOLDFAST_ARCHIVE_FOLDER", str(archive))
     for name in _RETAINED:
         monkeypatch.setenv(f"HOLDFAST_RETAIN_{name}_DAYS", "30")
-    one = Installation(
+    installed = Installation(
         harness,
         database_url,
         archive,
@@ -172,8 +174,8 @@ def installation(
         run=runner(monkeypatch, capsys),
         capsys=capsys,
     )
-    yield one
-    one.bank.kept.close()
+    yield installed
+    installed.bank.kept.close()
 
 
 def sell_and_withdraw(at: Installation, clock, harness: Harness):
@@ -233,11 +235,11 @@ def assert_everything_is_found(at, shop):
         "folders": {"paid iban", "paid holder_name", "buyer", "buyer iban"},
     }
     exported = at.holdfast("seller", "export", shop, SELLER).json
-    assert [one["account"]["holder_name"] for one in exported["destinations"]] == [
+    assert [destination["account"]["holder_name"] for destination in exported["destinations"]] == [
         PAID["holder_name"],
         UNPAID["holder_name"],
     ]
-    assert [one["holder_name"] for one in exported["verified_names"]] == [VERIFIED]
+    assert [verified["holder_name"] for verified in exported["verified_names"]] == [VERIFIED]
 
 
 def test_nothing_planted_is_left_and_the_history_still_verifies(
@@ -266,7 +268,9 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
     at.bank.apply_retention()
     assert at.search() == {}
     assert [
-        one for one in ("passwords_checked", "bank_file_read", "bank_retention_applied") if one not in at.log
+        event
+        for event in ("passwords_checked", "bank_file_read", "bank_retention_applied")
+        if event not in at.log
     ] == []
 
     postings = harness.value("SELECT count(*) FROM postings")
@@ -280,7 +284,9 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
     at.holdfast("audit")
     at.holdfast("chain", "verify", "--against", str(heads))
     exported = at.holdfast("seller", "export", shop, SELLER).json
-    assert [(one["account"], one["masked"]) for one in exported["destinations"]] == [(None, "erased")] * 2
+    assert [(destination["account"], destination["masked"]) for destination in exported["destinations"]] == [
+        (None, "erased")
+    ] * 2
 
     # Only Holdfast's signature excuses a missing file.
     harness.execute("UPDATE archives SET deleted_at = deleted_at + interval '1 second'")
@@ -296,9 +302,11 @@ def test_an_export_has_no_secret_and_reveals_no_silent_freeze(installation, harn
     harness.seller_withdraws(platform.withdraws(seller, 4_000))
     ran = installation.holdfast("seller", "export", shop, seller)
     assert [word for word in ("legal", "court", "silent", "argon2", "ingrid", other) if word in ran.out] == []
-    assert [(one["available"], one["in_payout"]) for one in ran.json["balances"]] == [(6_000, 4_000)]
-    assert [one["amount_minor"] for one in (*ran.json["holds"], *ran.json["withdrawals"])] == [10_000, 4_000]
-    assert "withdrawal.pending" in {one["type"] for one in ran.json["events"]}
+    assert [(balance["available"], balance["in_payout"]) for balance in ran.json["balances"]] == [
+        (6_000, 4_000)
+    ]
+    assert [row["amount_minor"] for row in (*ran.json["holds"], *ran.json["withdrawals"])] == [10_000, 4_000]
+    assert "withdrawal.pending" in {event["type"] for event in ran.json["events"]}
     internal = installation.holdfast("seller", "export", shop, seller, "--internal")
     assert internal.json["freezes"][0]["is_silent"] is True
     assert "a court order" in internal.out
@@ -334,7 +342,7 @@ def test_the_recovery_report_lists_lost_erasures_until_they_are_repeated(
 
     def lost():
         report = installation.run(installation.url, "recover", "report", "--json").json
-        return {one["seller"] for one in report["lost_erasures"]}
+        return {erasure["seller"] for erasure in report["lost_erasures"]}
 
     assert lost() == {listed, marked}
     installation.holdfast("seller", "erase", shop, listed, *_TWO)

@@ -375,7 +375,7 @@ def test_no_event_of_any_type_has_a_second_effect(old, holdfast):
     before = effects()
     for event, first in old.shop.sent:
         again = old.shop.deliver(event)
-        assert [one for one in again if one not in first] == [], event.envelope.type
+        assert [event_again for event_again in again if event_again not in first] == [], event.envelope.type
         assert bool(again) == event.envelope.source.startswith("/shops/"), event.envelope.type
         assert effects() == before, event.envelope.type
     catch_up(old.harness)

@@ -91,8 +91,8 @@ def test_interrupted_runs_and_bad_files_lose_nothing(harness, run, folder):
     archived = run(rows_a_file=2).archived
     with harness.engine.connect() as connection:
         pending = store.find_pending(connection)
-    events = next(one for one in pending if one.kind is Kind.EVENTS)
-    messages = [one for one in pending if one.kind is Kind.MESSAGES]
+    events = next(run for run in pending if run.kind is Kind.EVENTS)
+    messages = [run for run in pending if run.kind is Kind.MESSAGES]
     assert len(messages) > 1
     # As after a crash between the commit and the rename.
     (folder / events.name).rename(folder / events.hidden_name)
@@ -111,8 +111,8 @@ def test_interrupted_runs_and_bad_files_lose_nothing(harness, run, folder):
     damaged.write_bytes(content[:-1])
     partial = run(kinds=[Kind.MESSAGES, Kind.INBOX])
     assert (partial.removed, partial.problems) == ({}, [f"{damaged.name} was changed"])
-    for one in (events, *messages):
-        (folder / one.name).unlink()
+    for retention_run in (events, *messages):
+        (folder / retention_run.name).unlink()
     scans = []
 
     def count_scan(_connection, _cursor, statement, *_):
@@ -224,7 +224,7 @@ def test_an_event_refused_for_reusing_an_id_stays_refused(harness, run):
     run()
     reusing = order_paid(shop, event_id=first.envelope.id)
     refused = harness.send_orders(reusing)
-    assert [one.data["reason"] for one in refused] == ["conflicting_duplicate"]
+    assert [event.data["reason"] for event in refused] == ["conflicting_duplicate"]
     sign_chain(harness)
     assert run().waiting == {}
     assert harness.send_orders(reusing) == refused

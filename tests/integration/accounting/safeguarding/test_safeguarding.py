@@ -147,8 +147,8 @@ def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, har
     def found() -> tuple[dict[str, int], int]:
         with harness.engine.connect() as connection:
             assert_equal_on_each_day(connection)
-        one = safeguarded(set_up, "USD")
-        return {what: minor for what, minor in one["by"].items() if minor}, one["difference"]
+        report = safeguarded(set_up, "USD")
+        return {what: minor for what, minor in report["by"].items() if minor}, report["difference"]
 
     assert found() == ({"held": 500}, -200), "the bank has booked a debit that it has not told"
     assert set_up("suspense", "undo", "sim", line["statement_line"], *BY_TWO).exit_code == 0

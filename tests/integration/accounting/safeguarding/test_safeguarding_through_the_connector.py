@@ -117,7 +117,9 @@ def a_recall_that_the_seller_bears_is_no_shortfall(clock, holdfast, harness, ban
     statement(bank, -1, -20_000, order["bank_reference"], reversal=True, return_reason="FOCR")
     relay_looks(harness)
     recorded = holdfast("safeguarding", "--records", "--day", str(day(-1)), "--json").json
-    assert [(one["verdict"], one["requirement"], one["resource"]) for one in recorded] == [("ok", 0, 0)]
+    assert [(record["verdict"], record["requirement"], record["resource"]) for record in recorded] == [
+        ("ok", 0, 0)
+    ]
     assert shop.has("s-1") == 0
     assert holdfast("payouts", "status", "--json").json == []
 

@@ -56,7 +56,7 @@ def test_each_way_to_return_money_costs_the_seller_once(environment, harness, br
         balances.append(balances[-1] + net)
         debit = {"direction": "DBIT", "code": "PMNT/RDDT/ESDD"} if net < 0 else {}
         entry = iso.Entry(f"{abs(net)}.00", text=[f"STRIPE po_{day}"], day=on, **debit)
-        opening, closing = (f"{one}.00" for one in balances[-2:])
+        opening, closing = (f"{balance}.00" for balance in balances[-2:])
         statement = iso.statement([entry], opening, closing, day=on, sequence=day + 1, message_id=f"M-{day}")
         write_whole(tmp_path / "in" / f"day-{day}.xml", statement.decode())
         booked = take(inbound, public_key)
@@ -86,7 +86,7 @@ def test_each_way_to_return_money_costs_the_seller_once(environment, harness, br
 
     shop.release(*orders.values())
     found = {seller: balance(harness.engine, shop.id, seller, currency="EUR") for seller in ROWS}
-    assert {seller: one["available"] for seller, one in found.items()} == {
+    assert {seller: balance["available"] for seller, balance in found.items()} == {
         s: left for s, (_, left) in ROWS.items()
     }
     assert {"held", "refundable", "clearing", "suspense"}.isdisjoint(shop.balances())

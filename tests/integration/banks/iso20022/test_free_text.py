@@ -11,7 +11,9 @@ TEXT = "Otto Fern DE89370400440532013000"
 
 
 def journal(connector):
-    return str([connector.query(f"SELECT t::text FROM connector.{one} AS t") for one in TABLES.split(", ")])
+    return str(
+        [connector.query(f"SELECT t::text FROM connector.{table} AS t") for table in TABLES.split(", ")]
+    )
 
 
 @pytest.mark.matrix(keep=3)
@@ -57,7 +59,7 @@ def test_retention_removes_the_text_that_earlier_releases_stored(connector):
     connector.receive("3.xml", iso.status_report(new, "RJCT", reason="AM04"))
     connector.apply_retention()
     assert TEXT not in journal(connector)
-    assert [shown(connector, one)["sentence"] for one in (old, new)] == [
+    assert [shown(connector, end_to_end_id)["sentence"] for end_to_end_id in (old, new)] == [
         "1 of 1 payments refused",
         "1 of 1 payments refused (AM04)",
     ]

@@ -131,9 +131,9 @@ def test_one_connector_works_on_a_database_and_for_one_bank(connector: Connector
     with pytest.raises(CannotStart, match="journal of bank haus, and a journal is one bank's"):
         other.hold()
     connector.end_lock_session()
-    for one in (first, other):
+    for journal in (first, other):
         with pytest.raises(OperationalError):
-            one.hold()
+            journal.hold()
 
 
 def test_the_server_lets_go_of_a_connector_that_is_silent_and_not_of_one_that_insists(

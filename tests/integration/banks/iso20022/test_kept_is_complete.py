@@ -100,8 +100,8 @@ class Site:
     def repeat_and_pay(self, *ids):
         """Resume, repeat these requests, and return all that the bank has ever got."""
         self.resume()
-        for one in ids:
-            self.connector.pay(one)
+        for end_to_end_id in ids:
+            self.connector.pay(end_to_end_id)
         self.connector.write()
         return sorted(self.connector.paid())
 
@@ -301,7 +301,7 @@ def test_a_failing_copy_delays_the_upload(site, fails_for):
         with pytest.raises(OSError, match=r"copy_command did not copy .*: exit code 3: no space"):
             connector.write()
     assert [*connector.profile.folders.out.iterdir()] == []
-    assert {connector.kept.find_upload(one).stage for one in connector.kept.names()} <= {
+    assert {connector.kept.find_upload(name).stage for name in connector.kept.names()} <= {
         UploadStage.NOT_STARTED
     }
     broken.unlink()
@@ -327,7 +327,7 @@ def test_the_copy_equals_the_folder_and_a_restart_copies_no_history(site, monkey
     connector.write()
 
     def contents(folder):
-        return {one.name: one.read_bytes() for one in folder.iterdir() if one.is_file()}
+        return {path.name: path.read_bytes() for path in folder.iterdir() if path.is_file()}
 
     copied = contents(site.copy)
     assert copied.pop(kept_copy.COPY_MARKER)
@@ -450,8 +450,8 @@ def test_a_second_list_adds_a_payment_that_the_first_omitted(site, repeated_firs
     site.restore(backup)
     assert not site.start()
     site.confirm(row(file, A))
-    for one in (A, B) if repeated_first else (A,):
-        connector.pay(one)
+    for end_to_end_id in (A, B) if repeated_first else (A,):
+        connector.pay(end_to_end_id)
     site.confirm(row(file, A), row(file, B))
     assert site.repeat_and_pay(A, B) == [A, B]
     debit = iso.Entry("20.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT", servicer_reference="D")

@@ -32,7 +32,9 @@ def test_four_dropped_connections_and_a_refused_login_cost_minutes(running, serv
     running.configure("sftp", server.terms(server.key))
     running.start("tests.integration.banks.iso20022.hurried_connector")
     running.pay("w-1")
-    [warning, *_] = running.wait(lambda: [one for one in check_bank() if "refused the login" in one.detail])
+    [warning, *_] = running.wait(
+        lambda: [finding for finding in check_bank() if "refused the login" in finding.detail]
+    )
     assert warning.level == "warning"
     next_at = re.search("the next attempt is after (.*) UTC", warning.detail)[1]
     assert 200 < (datetime.fromisoformat(f"{next_at}Z") - datetime.now(UTC)).total_seconds() <= 300

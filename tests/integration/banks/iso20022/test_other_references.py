@@ -32,7 +32,7 @@ def shop(harness):
 @pytest.fixture
 def pay(bank, harness):
     def pay(*details):
-        entries = [entry("100.00", one, reference=fresh("R")) for one in details]
+        entries = [entry("100.00", detail, reference=fresh("R")) for detail in details]
         bank.send(statement("", "", *entries, id_=fresh("S")))
         harness.send_bank_events(*(bank_credited(event.data) for event in publish(bank)))
         harness.fire_timers("match_credits")
@@ -42,7 +42,7 @@ def pay(bank, harness):
 
 def test_each_field_and_reading_funds_its_order_once(shop, pay):
     references = [*(new_reference() for _ in range(4)), RF, "ACME-100777"]
-    orders = [shop.order(bank_reference=one) for one in references]
+    orders = [shop.order(bank_reference=reference) for reference in references]
     details = [
         tx(text="VIREMENT", e2e=references[0]),
         tx(more=tag(CREDITOR, new_reference()) + tag("RmtInf/Strd/AddtlRmtInf", references[1])),
@@ -69,7 +69,7 @@ def test_each_field_and_reading_funds_its_order_once(shop, pay):
     [(("RF10ACME1008", "RF10ACME10082"), "RF10ACME1008 2 chairs"), (("RF340042", "RF3442"), "RF3400000042")],
 )
 def test_two_named_orders_get_nothing_even_if_one_is_paid(shop, pay, references, text):
-    orders = [shop.order(bank_reference=one) for one in references]
+    orders = [shop.order(bank_reference=reference) for reference in references]
     pay(tx(text=text))
     assert shop.credited(*orders) == [0, 0]
     for _ in range(2):
@@ -154,7 +154,7 @@ def test_files_of_earlier_releases_give_the_same_lines_after_a_restore(
     ]
     with unfinalized(bank.engine, oldest_code):
         bank.send(*files)
-    assert {("other_references" in one, one["text"] == "two") for one in bank.emitted()} == {
+    assert {("other_references" in line, line["text"] == "two") for line in bank.emitted()} == {
         (False, oldest_code == "0115")
     }
     (bank.profile.folders.kept / ".read-by-0.5.json").unlink(missing_ok=True)

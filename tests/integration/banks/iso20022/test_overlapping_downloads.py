@@ -27,15 +27,17 @@ def start_again(bank):
         path.unlink()
 
 
-def written(one):
+def written(page):
     """Write a page as MT940, with value dates only."""
     fields = [
         f":61:{b.value_date:%y%m%d}{'C' if b.amount > 0 else 'D'}{abs(b.amount)},NTRFNONREF\n:86:{b.text}"
-        for b in one.bookings
+        for b in page.bookings
     ]
-    ends = "".join("F" if is_end else "M" for is_end in (one.is_first, one.is_last))
-    content = mt940(f"{one.opening}", f"{one.closing}", *fields, number=f"{one.number}/{one.page}", ends=ends)
-    for tag, day in ((f":60{ends[0]}:", one.first_day), (f":62{ends[1]}:", one.last_day)):
+    ends = "".join("F" if is_end else "M" for is_end in (page.is_first, page.is_last))
+    content = mt940(
+        f"{page.opening}", f"{page.closing}", *fields, number=f"{page.number}/{page.page}", ends=ends
+    )
+    for tag, day in ((f":60{ends[0]}:", page.first_day), (f":62{ends[1]}:", page.last_day)):
         for sign in "CD":
             content = content.replace(
                 f"{tag}{sign}{DAY:%y%m%d}".encode(), f"{tag}{sign}{day:%y%m%d}".encode()
@@ -50,7 +52,7 @@ def test_a_history_cut_into_any_files_is_booked_once_or_held_with_a_warning(bank
         start_again(bank)
         files = cut(seed, scenario)
         bank.send(*(b"".join(map(written, pages)) for pages in files))
-        bookings = {booking for pages in files for one in pages for booking in one.bookings}
+        bookings = {booking for pages in files for page in pages for booking in page.bookings}
         history = Counter((f"{b.value_date}", b.text, abs(b.amount) * 100) for b in bookings)
         booked = Counter((line["value_date"], line["text"], line["amount"]) for line in bank.emitted())
         assert not [*bank.profile.folders.refused.iterdir()], seed

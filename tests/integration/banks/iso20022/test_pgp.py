@@ -331,8 +331,9 @@ def test_a_subkey_that_expires_soon_is_reported(pgp):
         report_key_expiry(keyring.expires_at, datetime.now(UTC))
     ours, expiring = (pgp.keys[name]["fingerprint"] for name in ("ours", "expiring"))
     remaining = [
-        REGISTRY.get_sample_value("holdfast_bank_pgp_key_remaining_seconds", {"fingerprint": one}) / 86_400
-        for one in (ours, expiring)
+        REGISTRY.get_sample_value("holdfast_bank_pgp_key_remaining_seconds", {"fingerprint": fingerprint})
+        / 86_400
+        for fingerprint in (ours, expiring)
     ]
     assert remaining == [float("inf"), pytest.approx(20, abs=0.1)]
     assert [(line["event"], line["fingerprint"]) for line in logs] == [("pgp_key_expires", expiring)]

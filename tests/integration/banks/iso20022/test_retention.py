@@ -118,7 +118,7 @@ def test_a_blanked_payment_file_still_prevents_paying_twice(bank):
     bank.send(debited("w-2", 20))
     for _ in range(2):
         bank.apply_retention()
-        assert [one for one in ("Ida", "<Cdtr", "<RmtInf", iso.BUYERS) if one in path.read_text()] == []
+        assert [text for text in ("Ida", "<Cdtr", "<RmtInf", iso.BUYERS) if text in path.read_text()] == []
         blanked = path.read_bytes()
         # As from the folder's backup.
         path.write_bytes(original)
@@ -197,8 +197,8 @@ class Payments:
         options = {"bank": self.bank.profile.bank.id, "line": self.lines[name], "shop": shop}
         options["order"] = [order["order_id"] for _, order in orders]
         execute(self.harness, SplitCredit.decode(options, why="one payment"))
-        for one in orders[:releases]:
-            self.release(*one)
+        for shop_and_order in orders[:releases]:
+            self.release(*shop_and_order)
 
     def spared(self, *, days_later):
         """Apply retention at a later time; return the credits that keep their payer and their text."""

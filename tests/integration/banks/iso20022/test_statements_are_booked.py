@@ -54,7 +54,7 @@ def test_two_statements_with_one_entry_reference_are_two_credits(bank, second, s
 
 @pytest.mark.parametrize("text", ["", "two orders"])
 def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
-    both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", one) for one in (B, C))
+    both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
     for words in (text, "two orders"):
         booked = entry("25.00", tx("25.00", words, more=both), more=NTRY_REF)
         bank.send(statement("0", "25", booked, id_=f"S-{len(bank.emitted())}"))
@@ -63,7 +63,7 @@ def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
 
 
 def test_such_a_credit_keeps_its_text_while_the_upgrade_can_be_rolled_back(bank):
-    both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", one) for one in (B, C))
+    both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
     booked = entry("25.00", tx("25.00", "two orders", more=both), more=NTRY_REF)
     with unfinalized(bank.engine, "0115"):
         bank.send(statement("0", "25", booked))
@@ -73,9 +73,11 @@ def test_such_a_credit_keeps_its_text_while_the_upgrade_can_be_rolled_back(bank)
 
 def test_notifications_with_one_entry_reference_are_told_apart_by_content(bank):
     bank.configure('book_by = "camt.054"')
-    structured = [tx("25.00", more=tag("RmtInf/Strd/CdtrRefInf/Ref", one)) for one in (B, C)]
+    structured = [tx("25.00", more=tag("RmtInf/Strd/CdtrRefInf/Ref", reference)) for reference in (B, C)]
     details = [tx("25.00", A), tx("25.00", A, payer=OTHER_BUYER), *structured, tx("25.00", A)]
-    bank.send(*(camt054(entry("25.00", one, more=NTRY_REF), id_=f"N-{n}") for n, one in enumerate(details)))
+    bank.send(
+        *(camt054(entry("25.00", detail, more=NTRY_REF), id_=f"N-{n}") for n, detail in enumerate(details))
+    )
     assert bank.booked() == [(2500, A), (2500, A), (2500, B), (2500, C)]
 
 

@@ -119,7 +119,7 @@ def test_after_a_crash_the_bank_has_a_payment_once_or_operators_are_told(connect
         assert place == "payments: decided" or connector.kept.names() == archived, "a file keeps its id"
         if is_suited:
             doubtful = ("started", "prepared" if submit == "direct" else "released")
-            assert bool(unknown) == (place in [f"payments: {one}" for one in doubtful]), case
+            assert bool(unknown) == (place in [f"payments: {warning}" for warning in doubtful]), case
     assert [number for number in range(number + 1) if bank.copies(f"w-{number}") > 1] == []
     if is_suited and submit == "rename":
         assert reached == {*PLACES}
@@ -225,7 +225,7 @@ def test_doctor_names_waiting_and_unknown_files(connector, database_url, monkeyp
     assert die(connector, "payments: noted")
     [waiting] = connector.kept.names() - {unknown}
     connector.pay("w-3")
-    assert [(one.level, one.detail) for one in check_bank_files()] == [
+    assert [(finding.level, finding.detail) for finding in check_bank_files()] == [
         ("ok", "last sent: never; last received: never"),
         ("ok", "payments that wait for a file: 1"),
         ("warning", f"not uploaded yet: {waiting}"),

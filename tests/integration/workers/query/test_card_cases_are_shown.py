@@ -29,9 +29,9 @@ def age(shop, days):
 def overdue(shop):
     """Return the alert's value, which must be the to-do list's."""
     with shop.harness.engine.connect() as connection:
-        [gauge] = [one for one in read_gauges(connection) if one.name == "holdfast_card_items_overdue"]
+        [gauge] = [gauge for gauge in read_gauges(connection) if gauge.name == "holdfast_card_items_overdue"]
         listed = find_cases(connection, TaskKind.CARD_REFUNDS, Overdue(0, 0), None).items
-    assert [one.value for one in gauge.samples if one.labels["what"] == "cases"] == [len(listed)]
+    assert [sample.value for sample in gauge.samples if sample.labels["what"] == "cases"] == [len(listed)]
     return len(listed)
 
 
@@ -48,7 +48,7 @@ def test_a_freeze_without_a_line_is_overdue_until_one_of_the_remedies_ends_it(se
     listed = ("dispute", "list", "--shop", shop.id)
     assert set_up(*listed).out.count("awaits its line") == 4
     assert set_up("provider", "overcharges", "--shop", shop.id, "--json").json == []
-    freezes = {one["order"]: one["dispute"] for one in set_up(*listed, "--json").json}
+    freezes = {row["order"]: row["dispute"] for row in set_up(*listed, "--json").json}
 
     shop.settle(line("chargeback", reported, -6_000))
     shop.notify(won, "dp_1", "dispute won", 6_000, minute=1)
@@ -128,10 +128,10 @@ def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
     shop.settle(line("refund", order, -6_000))
     ended = trace("re_1", "--json").json
     freeze = ended["disputes"][0]["dispute_id"]
-    steps = [one["what"] for one in ended["timeline"]]
+    steps = [step["what"] for step in ended["timeline"]]
     assert {f"frozen for card case re_1, as {freeze}", f"freeze {freeze} ended"} <= set(steps)
-    assert [steps.count(f"emitted {one}") for one in ("notice.accepted", "dispute.accepted")] == [2, 2]
-    assert [one["outcome"] for one in ended["cases"]] == ["refunded", "failed"]
+    assert [steps.count(f"emitted {type_}") for type_ in ("notice.accepted", "dispute.accepted")] == [2, 2]
+    assert [case["outcome"] for case in ended["cases"]] == ["refunded", "failed"]
 
     shop.notify(shop.order(), "re_1", "refund refunded", 100)
     assert "several payments" in trace("re_1").err

@@ -35,8 +35,8 @@ def test_balances_follow_the_money_through_sealing_and_payout(set_up: Holdfast, 
     harness.send_orders(order_paid(shop, order_data(splits={seller: 500, "s-other": 250}, currency="CNY")))
     harness.seller_withdraws(platform.withdraws(seller, 4_000))
     expected = {"held": 500, "available": 5_900, "in_payout": 0, "paid_out": 4_000}
-    one = ("balances", "--shop", shop, "--seller", seller, "--json")
-    assert set_up(*one).json == {"shop": shop, "seller": seller, "balances": {"CNY": expected}}
+    arguments = ("balances", "--shop", shop, "--seller", seller, "--json")
+    assert set_up(*arguments).json == {"shop": shop, "seller": seller, "balances": {"CNY": expected}}
     with harness.engine.begin() as connection:
         roll_up_postings(connection)
     everyone = {entry["seller"]: entry for entry in set_up("balances", "--shop", shop, "--json").json}
@@ -187,13 +187,13 @@ def test_a_banks_line_leads_to_its_order_and_a_transfer_to_its_withdrawal(
     credit = ("trace", "--bank-line", "sim", str(line["statement_line"]))
     found = set_up(*credit, "--json").json
     assert found["about"] == [{"shop": platform.shop, "order": order["order_id"]}]
-    assert [one["statement_id"] for one in found["statements"]] == [emitted["statement_id"]]
+    assert [statement["statement_id"] for statement in found["statements"]] == [emitted["statement_id"]]
     assert f"--order {order['order_id']}" in set_up(*credit).out
 
     withdrawal = platform.withdraws(harness.a_seller(platform, available=5_000), 5_000)
     harness.seller_withdraws(withdrawal)
     harness.send_buyer_requests(refund_requested(platform.shop, order, {"s-1": 3_000}))
-    paid, refunded = (one.end_to_end_id for one in bank.submitted)
+    paid, refunded = (transfer.end_to_end_id for transfer in bank.submitted)
     debit = {"bank_reference": "", "currency": "CNY", "reason": "ours", "kind": "transfer"}
     debit |= emitted | {"statement_line": fresh("line"), "amount": 5_000, "end_to_end_id": paid}
     harness.send_bank_events(bank_debited(debit))
@@ -211,16 +211,16 @@ def test_a_banks_line_leads_to_its_order_and_a_transfer_to_its_withdrawal(
     for asked in (("--transfer", paid), ("--bank-line", "sim", str(debit["statement_line"]))):
         found = set_up("trace", *asked, "--json").json
         assert (found["about"], found["instruction"]["state"]) == ([about], "settled")
-        assert [one["line"] for one in found["lines"]] == [debit["statement_line"]]
-        assert [one["file"] for one in found["files"]] == ["HF1"]
+        assert [row["line"] for row in found["lines"]] == [debit["statement_line"]]
+        assert [row["file"] for row in found["files"]] == ["HF1"]
     ours = ("--shop", platform.shop)
     traced = set_up("trace", *ours, "--withdrawal", about["withdrawal"], "--json").json
-    assert [one["file"] for one in traced["bank_files"]] == ["HF1"]
+    assert [row["file"] for row in traced["bank_files"]] == ["HF1"]
     of_refund = set_up("trace", "--transfer", refunded, "--json").json
     assert of_refund["about"][0]["order"] == order["order_id"]
     assert set_up("trace", "--transfer", "nobody's").exit_code == 1
     assert set_up("trace", "--transfer", paid, *ours).exit_code == 2
-    credited, paid_out = (f"sim/{one['statement_line']}" for one in (line, debit))
+    credited, paid_out = (f"sim/{entry['statement_line']}" for entry in (line, debit))
     named = _lines_in_statement(set_up, platform.shop)
     assert (named["payment_funded", credited], named["payout_settled", paid_out]) == (10_000, 5_000)
 

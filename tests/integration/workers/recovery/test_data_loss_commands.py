@@ -109,7 +109,7 @@ def test_data_loss_window_is_reported_to_everybody(
 
 def test_every_stop_of_all_payouts_is_named_until_it_ends(set_up, harness, forget, listing):
     def stops():
-        return [(one["shop"], one["stop"]) for one in set_up("payouts", "status", "--json").json]
+        return [(row["shop"], row["stop"]) for row in set_up("payouts", "status", "--json").json]
 
     forget()
     assert "the database has lost data" in set_up("payouts", "status").out
@@ -216,13 +216,13 @@ def _all_known(harness: Harness) -> list[ListedTransfer]:
     return [
         ListedTransfer(
             position=number,
-            end_to_end_id=one.end_to_end_id,
-            status=words[one.state],
-            amount_minor=one.amount_minor,
-            currency=one.currency,
+            end_to_end_id=transfer.end_to_end_id,
+            status=words[transfer.state],
+            amount_minor=transfer.amount_minor,
+            currency=transfer.currency,
         )
-        for number, one in enumerate(known, start=1)
-        if one.state in words
+        for number, transfer in enumerate(known, start=1)
+        if transfer.state in words
     ]
 
 

@@ -50,7 +50,7 @@ def let_pass(engine, late_by_seconds):
 
 def starts(engine):
     with engine.connect() as connection:
-        return [one["started_at"] for one in find_interruptions(connection)]
+        return [interruption["started_at"] for interruption in find_interruptions(connection)]
 
 
 def may_release(engine):

@@ -24,7 +24,9 @@ def test_a_refund_split_by_credit_is_expected_as_its_parts(set_up, make_harness)
     before = expected_at_the_bank(order.harness)
     order.refund({"s-1": 7_000})
     assert len(bank.submitted) == 2
-    assert expected_at_the_bank(order.harness) - before == {one.end_to_end_id for one in bank.submitted}
+    assert expected_at_the_bank(order.harness) - before == {
+        transfer.end_to_end_id for transfer in bank.submitted
+    }
 
 
 def test_a_card_refund_is_not_expected(set_up, harness):
@@ -60,17 +62,17 @@ class WholeRefund:
         listed = [
             ListedTransfer(
                 position=1,
-                end_to_end_id=one.end_to_end_id,
+                end_to_end_id=transfer.end_to_end_id,
                 status=status,
-                amount_minor=one.amount_minor + more_minor,
-                currency=one.currency,
+                amount_minor=transfer.amount_minor + more_minor,
+                currency=transfer.currency,
             )
-            for one, status in zip(self.bank.submitted, statuses, strict=True)
+            for transfer, status in zip(self.bank.submitted, statuses, strict=True)
         ]
-        ids = {one.end_to_end_id for one in listed}
+        ids = {transfer.end_to_end_id for transfer in listed}
         with self.harness.engine.connect() as connection:
             decisions = compare_transfers(find_known_transfers(connection), listed)
-        return [one.what for one in decisions if one.subject in ids]
+        return [decision.what for decision in decisions if decision.subject in ids]
 
 
 def test_each_attempt_of_a_partly_returned_refund_is_expected_with_its_own_amount(make_harness):
@@ -79,7 +81,7 @@ def test_each_attempt_of_a_partly_returned_refund_is_expected_with_its_own_amoun
     refund.harness.collect_returns()
     assert refund.reported(BankStatus.RETURNED) == []
     refund.retry()
-    assert [one.amount_minor for one in refund.bank.submitted] == [10_000, 9_700]
+    assert [transfer.amount_minor for transfer in refund.bank.submitted] == [10_000, 9_700]
     statuses = (BankStatus.RETURNED, BankStatus.SETTLED)
     assert refund.reported(*statuses) == []
     assert refund.reported(*statuses, more_minor=300) == ["transfer_of_another_amount"] * 2
@@ -94,6 +96,6 @@ def test_a_refund_that_a_chargeback_reduced_and_a_credit_restored_is_expected_as
     comes_again(refund.harness, refund.order, 4_000)
     assert refund.reported(BankStatus.REJECTED, BankStatus.SETTLED) == []
     refund.retry()
-    assert [one.amount_minor for one in refund.bank.submitted] == [10_000, 6_000, 4_000]
+    assert [transfer.amount_minor for transfer in refund.bank.submitted] == [10_000, 6_000, 4_000]
     assert refund.reported(BankStatus.REJECTED, BankStatus.SETTLED, BankStatus.SETTLED) == []
     assert len(refund.reported(BankStatus.SETTLED, BankStatus.REJECTED, BankStatus.SETTLED)) == 2

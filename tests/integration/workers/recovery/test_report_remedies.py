@@ -30,7 +30,7 @@ def a_credit(harness, **changes):
 
 def find_finding(holdfast, subject):
     decisions = holdfast("recover", "report", "--json").json["decisions"]
-    return next((one for one in decisions if one["subject"] == subject), None)
+    return next((decision for decision in decisions if decision["subject"] == subject), None)
 
 
 def paid_by(bank, end_to_end_id, amount):

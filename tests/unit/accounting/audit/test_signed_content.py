@@ -60,7 +60,9 @@ def spelled_objects(statement):
 
 
 SPELLED = {check.name: spelled_objects(check.statement) for check in CHECKS}
-HASHED = sorted({(check, one.type_) for check, found in SPELLED.items() for one in found if one.type_})
+HASHED = sorted(
+    {(check, spelled.type_) for check, found in SPELLED.items() for spelled in found if spelled.type_}
+)
 EACH_HASH = pytest.mark.parametrize(("check", "type_"), HASHED)
 
 
@@ -87,25 +89,27 @@ def models_in(annotation):
 def test_a_hash_has_the_fields_of_its_model(check, type_):
     fields = list(content_fields(INBOUND[type_]))
     expected = {tuple(fields), tuple(name for name in fields if name != TRIED_WITHOUT.get(type_))}
-    assert {tuple(one.fields) for one in SPELLED[check] if one.type_ == type_} == expected
+    assert {tuple(spelled.fields) for spelled in SPELLED[check] if spelled.type_ == type_} == expected
 
 
 @EACH_HASH
 def test_a_hash_leaves_out_an_optional_field_that_is_absent(check, type_):
     expected = optional_fields(INBOUND[type_]) - {TRIED_WITHOUT.get(type_)}
-    assert all(one.optional == expected for one in SPELLED[check] if one.type_ == type_), expected
+    assert all(spelled.optional == expected for spelled in SPELLED[check] if spelled.type_ == type_), expected
 
 
 @pytest.mark.parametrize("check", sorted({check for check, _ in HASHED}))
 def test_nested_objects_have_the_fields_of_their_models(check):
     models = [
         model
-        for type_ in {one.type_ for one in SPELLED[check]} - {None}
+        for type_ in {spelled.type_ for spelled in SPELLED[check]} - {None}
         for name, info in content_fields(INBOUND[type_]).items()
         if (type_, name) not in STORED_AS_JSON
         for model in models_in(info.annotation)
     ]
-    spelled = {(*one.fields, frozenset(one.optional)) for one in SPELLED[check] if one.type_ is None}
+    spelled = {
+        (*spelled.fields, frozenset(spelled.optional)) for spelled in SPELLED[check] if spelled.type_ is None
+    }
     assert spelled == {(*content_fields(model), frozenset(optional_fields(model))) for model in models}
 
 
@@ -118,5 +122,5 @@ def test_stored_splits_are_the_json_that_was_hashed():
 
 def test_every_hash_of_the_audit_is_read():
     for check in CHECKS:
-        hashes = [one for one in SPELLED[check.name] if one.type_]
+        hashes = [spelled for spelled in SPELLED[check.name] if spelled.type_]
         assert len(hashes) == check.statement.count("chr(10)"), f"{check.name}: use `_content_hash`"

@@ -103,7 +103,9 @@ def clawback(gross=200, *, order="o-1", seller="anna", hour=7, **facts):
 
 
 def clawed(*clawbacks, reversed_minor=200):
-    return allocate_clawbacks(clawbacks, {one.payment_id: reversed_minor for one in clawbacks})["acme"]
+    return allocate_clawbacks(clawbacks, {clawback.payment_id: reversed_minor for clawback in clawbacks})[
+        "acme"
+    ]
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,7 @@ def test_a_return_is_announced_with_its_reason(tmp_path: Path) -> None:
         b"<Document><PmtRtr><GrpHdr/><TxInf><OrgnlEndToEndId>a</OrgnlEndToEndId><RtrRsnInf><Rsn><Cd>AC06</Cd></Rsn>"
         b"</RtrRsnInf></TxInf></PmtRtr></Document>"
     )
-    assert [(one.end_to_end_id, one.reason) for one in read_returns(file)] == [("a", "AC06")]
+    assert [(returned.end_to_end_id, returned.reason) for returned in read_returns(file)] == [("a", "AC06")]
 
 
 def test_target_is_closed_on_its_six_days() -> None:

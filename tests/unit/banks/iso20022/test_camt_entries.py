@@ -162,8 +162,8 @@ def test_a_document_inherits_nothing_from_the_one_before(read):
     headless = tag("Document/BkToCstmrStmt", block("0", "0")).encode()
     documents = camt053(block("0", "0"), page=2) + headless + camt054()
     found = [
-        (one.format, one.message_id, one.page, one.is_paged)
-        for one, _ in read(tag("All", documents.decode()).encode())
+        (extract.format, extract.message_id, extract.page, extract.is_paged)
+        for extract, _ in read(tag("All", documents.decode()).encode())
     ]
     assert found == [("camt.053", "M", 2, True), ("camt.053", "", 1, False), ("camt.054", "N-1", 1, False)]
 

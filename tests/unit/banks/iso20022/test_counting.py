@@ -35,11 +35,16 @@ def book(files):
         count = count_entries(extracts, lambda _: True)
         for extract, indexes in count.to_book.items():
             extract.lines += [(index, f"{extract.file} {extract.position} {index}") for index in indexes]
-        yield Counter(one.entries[index][0] for one in extracts for index, _ in one.lines), {*count.doubts}
+        yield (
+            Counter(extract.entries[index][0] for extract in extracts for index, _ in extract.lines),
+            {*count.doubts},
+        )
 
 
 def shown(files):
-    return Counter(one.key for one in {one for pages in files for page in pages for one in page.bookings})
+    return Counter(
+        booking.key for booking in {booking for pages in files for page in pages for booking in page.bookings}
+    )
 
 
 @pytest.mark.parametrize("scenario", Scenario)

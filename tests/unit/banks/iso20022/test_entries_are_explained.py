@@ -182,10 +182,10 @@ def test_the_number_at_the_end_of_an_iban_is_no_other_account(read, named: str, 
 
 def test_a_reversal_names_its_credit_only_where_one_can_be_meant(read) -> None:
     entry = read(iso.Entry("10.00", "DBIT", return_reason="MD06", end_to_end_id="e-1"))
-    one = BookedCredit("line-1", 1000)
+    credit = BookedCredit("line-1", 1000)
     other = BookedCredit("line-2", 1000)
-    assert lines_of(entry, Known(credits={"e-1": [one]}))[0].takes_back == "line-1"
-    assert lines_of(entry, Known(credits={"e-1": [one, other]}))[0].takes_back == ""
+    assert lines_of(entry, Known(credits={"e-1": [credit]}))[0].takes_back == "line-1"
+    assert lines_of(entry, Known(credits={"e-1": [credit, other]}))[0].takes_back == ""
 
 
 def test_an_entry_keeps_its_name_in_every_file_and_two_that_are_alike_have_two(read) -> None:

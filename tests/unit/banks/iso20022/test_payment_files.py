@@ -293,7 +293,7 @@ def test_a_profile_with_an_unusable_option_is_refused(tmp_path, before, added, m
 )
 def test_a_profile_warns_of_what_the_bank_may_not_accept(tmp_path, account, keys):
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, account))
-    assert [one.partition(":")[0] for one in read_profile(tmp_path / "bank.toml").warnings()] == keys
+    assert [warning.partition(":")[0] for warning in read_profile(tmp_path / "bank.toml").warnings()] == keys
 
 
 @pytest.mark.parametrize(
@@ -313,9 +313,9 @@ def test_a_profile_warns_if_domestic_names_need_another_script(tmp_path, account
     profile = PROFILE.replace(OURS, "1234").replace('currency = "EUR"', account).replace("[folders]", terms)
     (tmp_path / "bank.toml").write_text(profile)
     warnings = [*read_profile(tmp_path / "bank.toml").warnings()]
-    assert [one.startswith("payments.characters:") and script in one for one in warnings] == [True] * bool(
-        script
-    )
+    assert [warning.startswith("payments.characters:") and script in warning for warning in warnings] == [
+        True
+    ] * bool(script)
 
 
 def test_the_chinese_example_keeps_names(written):

@@ -147,12 +147,12 @@ def test_of_10_000_references_among_words_each_is_read_and_none_as_another(tmp_p
     bodies = [f"ACME{n:05d}" + "".join(random.choices("0123ABCXYZ", k=n % 13)) for n in range(10_000)]
     orders = dict.fromkeys(map(rf, bodies))
     path = tmp_path / "statement.xml"
-    path.write_bytes(statement("", "", *(typed_credit(random, one, "1.00", "R") for one in orders)))
+    path.write_bytes(statement("", "", *(typed_credit(random, order, "1.00", "R") for order in orders)))
     entries = [entry for _, entry in read_statements(path) if entry]
     for reference, entry in zip(orders, entries, strict=True):
         first = finder.find(entry, *entry.details)
         readings = (comparable(first), *finder.find_others(first, entry, *entry.details))
-        assert [one for one in readings if one in orders] == [reference], entry.details
+        assert [reading for reading in readings if reading in orders] == [reference], entry.details
 
 
 @pytest.mark.parametrize(

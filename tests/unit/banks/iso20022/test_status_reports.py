@@ -89,11 +89,11 @@ def test_a_list_with_fewer_rejections_than_the_bank_counts_accepts_nothing(read)
 def test_a_rejected_batch_belongs_to_the_file_that_its_id_names(read):
     content = status_report("HF-1", part="RJCT").replace(b"InfId>HF-1", b"InfId>HF-2")
     [parsed] = read(content)
-    assert [(one.message_id, outcomes(one)) for one in by_file(parsed, {"HF-1", "HF-2"})] == [
+    assert [(status.message_id, outcomes(status)) for status in by_file(parsed, {"HF-1", "HF-2"})] == [
         ("HF-1", (None, None)),
         ("HF-2", (REJECTED, REJECTED)),
     ]
-    assert [outcomes(one) for one in by_file(parsed, {"HF-1"})] == [(HELD, HELD)]
+    assert [outcomes(status) for status in by_file(parsed, {"HF-1"})] == [(HELD, HELD)]
 
 
 @pytest.mark.parametrize(

@@ -41,17 +41,22 @@ class Provider(BaseHTTPRequestHandler):
         elif failures:
             self.answer(failures.pop(0), {"error": {"message": server.message}})
         elif url.path == "/v1/payouts":
-            self.page([one for one in server.payouts if one["created"] >= int(query["created[gte]"])], query)
+            self.page(
+                [payout for payout in server.payouts if payout["created"] >= int(query["created[gte]"])],
+                query,
+            )
         elif url.path == "/v1/balance_transactions":
             assert query["expand[0]"] == "data.source"
-            server.written.append(sum(one.stat().st_size for one in server.incoming.glob(".fetched/*.part")))
+            server.written.append(
+                sum(file.stat().st_size for file in server.incoming.glob(".fetched/*.part"))
+            )
             self.page(server.transactions[query["payout"]], query)
         else:
             name = url.path.removeprefix("/reports/download/MerchantAccount/AcmeCOM/")
             self.answer(*((200, server.reports[name]) if name in server.reports else (404, "")))
 
     def page(self, items, query):
-        start = [None, *(one["id"] for one in items)].index(query.get("starting_after"))
+        start = [None, *(item["id"] for item in items)].index(query.get("starting_after"))
         self.answer(
             200, {"object": "list", "data": items[start : start + 2], "has_more": len(items) > start + 2}
         )
@@ -108,20 +113,20 @@ def transaction(number, category, amount, fee=0, source=None, *, currency="eur")
 
 
 def payout(provider, id_, *transactions, currency="eur", **changes):
-    amount = sum(one["net"] for one in transactions)
-    one = {"id": id_, "object": "payout", "amount": amount, "currency": currency, "created": NOW}
-    one |= {
+    amount = sum(transaction["net"] for transaction in transactions)
+    record = {"id": id_, "object": "payout", "amount": amount, "currency": currency, "created": NOW}
+    record |= {
         "automatic": True,
         "livemode": False,
         "status": "paid",
         "reconciliation_status": "completed",
     } | changes
-    provider.payouts.insert(0, one)
+    provider.payouts.insert(0, record)
     provider.transactions[id_] = [
-        transaction(id_, "payout", -amount, 0, one, currency=currency),
+        transaction(id_, "payout", -amount, 0, record, currency=currency),
         *transactions,
     ]
-    return one
+    return record
 
 
 def first_payout(provider):
@@ -139,7 +144,11 @@ def first_payout(provider):
 
 
 def events(path):
-    return [event for one in read_settlements(recognise(path), path.name) for event in as_events(one)]
+    return [
+        event
+        for settlement in read_settlements(recognise(path), path.name)
+        for event in as_events(settlement)
+    ]
 
 
 def test_a_fetched_payout_gives_the_same_events_as_its_manual_export(provider, tmp_path):
@@ -262,12 +271,12 @@ def test_an_earlier_first_day_is_honoured_until_a_run_succeeds(provider):
 
 def test_production_takes_only_live_payouts(provider, monkeypatch):
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
-    one = first_payout(provider)
+    test_payout = first_payout(provider)
     code, files, output = provider.fetch(STRIPE)
     assert code == 1
     assert files == []
     assert "test mode" in output
-    one["livemode"] = True
+    test_payout["livemode"] = True
     assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
 
 

@@ -26,7 +26,9 @@ def read(tmp_path):
     def events(content, name="cards_1.csv"):
         path = tmp_path / "report"
         path.write_bytes(content.encode() if isinstance(content, str) else content)
-        return dict(part for one in read_settlements(recognise(path), name) for part in as_events(one))
+        return dict(
+            part for settlement in read_settlements(recognise(path), name) for part in as_events(settlement)
+        )
 
     return events
 
@@ -38,7 +40,7 @@ def lines_of(events):
 
 def resaved(report, delimiter=",", cell=str, rows=list):
     out = io.StringIO()
-    table = rows([[cell(one) for one in row] for row in csv.reader(io.StringIO(report))])
+    table = rows([[cell(value) for value in row] for row in csv.reader(io.StringIO(report))])
     csv.writer(out, delimiter=delimiter).writerows(table)
     return out.getvalue()
 
@@ -183,7 +185,7 @@ def test_an_unknown_category_is_left_for_manual_review(read):
     ids=["stripe", "adyen"],
 )
 def test_only_a_converted_payment_is_left_for_manual_review(read, report, converted):
-    expected = [("other", *one[1:]) if one[1] == "pi_2" else one for one in lines_of(read(report))]
+    expected = [("other", *line[1:]) if line[1] == "pi_2" else line for line in lines_of(read(report))]
     assert lines_of(read(converted)) == sorted(expected)
 
 

@@ -297,9 +297,9 @@ def test_statements_of_an_account_follow_each_other_also_through_a_restart(bank:
         bank.book.mark_published(events, "m-1")
     assert [event.data for event in emitted["bank.statement_closed"].values()] == [first, second]
     lines = [*emitted["bank.credited"].values(), *emitted["bank.debited"].values()]
-    one = first["statement_id"]
+    first_id = first["statement_id"]
     other = second["statement_id"]
-    assert [event.data.get("statement_id") for event in lines] == [one, None, other, other]
+    assert [event.data.get("statement_id") for event in lines] == [first_id, None, other, other]
     [of_nothing] = bank.book.close_statements(StatementRequest(account="other", currency="JPY"))
     assert (of_nothing["currency"], of_nothing["closing"]) == ("JPY", 0)
 

@@ -103,7 +103,7 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     disputed = shop.order(5_000)
     refunded = shop.order(700)
     shop.order(900)
-    shop.settle(*(line("payment", one, fee=20) for one in (returned, disputed, refunded)))
+    shop.settle(*(line("payment", order, fee=20) for order in (returned, disputed, refunded)))
     shop.release(returned, disputed)
     for order, amount in ((returned, 2_000), (refunded, 700)):
         harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": amount}))
@@ -114,8 +114,8 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     )
     totals = Counter()
     year = datetime.now(UTC).year
-    for one in (year - 1, year):
-        for row in set_up("report", "sellers", "--shop", shop.id, "--year", str(one), "--json").json:
+    for report_year in (year - 1, year):
+        for row in set_up("report", "sellers", "--shop", shop.id, "--year", str(report_year), "--json").json:
             totals.update(
                 {name: row[name] for name in ("orders", "gross", "fees", "refunds", "clawbacks", "net")}
             )

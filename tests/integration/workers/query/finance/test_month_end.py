@@ -115,7 +115,7 @@ def test_a_statement_that_arrives_after_the_period_counts_in_it(set_up, harness,
 def test_later_matches_leave_a_final_period_alone(set_up, harness, at):
     month = Month(set_up, harness, "GBP")
     shop = month.shop
-    wrong, late, one, other = (shop.order(amount) for amount in (1_000, 2_000, 3_000, 4_000))
+    wrong, late, first, other = (shop.order(amount) for amount in (1_000, 2_000, 3_000, 4_000))
     at(FIRST, 6)
     matched = month.entry(LAST, 1_000, wrong["bank_reference"])
     unmatched = month.entry(LAST, 2_000, "typo")
@@ -129,7 +129,7 @@ def test_later_matches_leave_a_final_period_alone(set_up, harness, at):
     named = {"bank": "sim", "why": "asked"}
     shop.command(UndoMatch(**named, line=matched))
     shop.command(AssignCredit(**named, line=unmatched, shop=shop.id, order=late["order_id"]))
-    shop.command(SplitCredit(**named, line=both, shop=shop.id, order=(one["order_id"], other["order_id"])))
+    shop.command(SplitCredit(**named, line=both, shop=shop.id, order=(first["order_id"], other["order_id"])))
     assert month.filed() == filed
     assert month.trial_balance(FIRST)[1] == expected | {"suspense": -10, "incoming": 10}
     assert {row["bank_day"] for row in month.rows("journal", "--from", FIRST)} == {str(LAST)}
@@ -148,12 +148,12 @@ def test_transfers_count_when_the_bank_debits_them(set_up, make_harness, at):
     for amount in (1_000, 2_000, 4_000):
         shop.harness.seller_withdraws(shop.platform.withdraws("s-1", amount, currency="USD"))
     shop.harness.send_buyer_requests(refund_requested(shop.id, refunded, {"s-1": 800}))
-    assert [one.amount_minor for one in bank.submitted] == [1_000, 2_000, 4_000, 800]
+    assert [transfer.amount_minor for transfer in bank.submitted] == [1_000, 2_000, 4_000, 800]
 
     def debit(day, transfers):
         return {
-            month.entry(day, -one.amount_minor, end_to_end_id=one.end_to_end_id, kind="transfer")
-            for one in transfers
+            month.entry(day, -transfer.amount_minor, end_to_end_id=transfer.end_to_end_id, kind="transfer")
+            for transfer in transfers
         }
 
     at(FIRST, 6)
@@ -196,7 +196,7 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harne
     held = shop.order(10_000)
     released = shop.order(10_000)
     kept = shop.order(50_000)
-    shop.settle(*(line("payment", one) for one in (held, released, kept)))
+    shop.settle(*(line("payment", order) for order in (held, released, kept)))
     shop.release(released, kept)
     shop.settle(line("chargeback", held, -3_000), line("chargeback", released, -10_000))
     shop.release(held)
@@ -216,7 +216,9 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harne
     assert commission(set_up, shop) == {"s-1": -70}
     period = ("--from", str(LAST), "--to", str(SECOND))
     accounts = set_up("statement", "--shop", shop.id, "--seller", "s-1", *period, "--json").json["accounts"]
-    named = {one["kind"]: one["order_id"] for account in accounts for one in account["movements"]}
+    named = {
+        movement["kind"]: movement["order_id"] for account in accounts for movement in account["movements"]
+    }
     assert named["held_taken_back"] == named["part_released"] == held["order_id"]
 
 
@@ -255,7 +257,7 @@ def trade_over_two_midnights(month, at):
     """Book chargebacks, postings just before and after 00:00 UTC, and entries that arrive a day late."""
     shop = month.shop
     sold, held, late = (shop.order(amount) for amount in (10_000, 5_000, 13_840))
-    credits_ = [month.entry(LAST, one["amount"], one["bank_reference"]) for one in (sold, held)]
+    credits_ = [month.entry(LAST, order["amount"], order["bank_reference"]) for order in (sold, held)]
     shop.release(sold)
     for order, credit, amount in zip((sold, held), credits_, (10_000, 1_500), strict=True):
         month.entry(LAST, -amount, order["bank_reference"], takes_back=credit)
@@ -322,7 +324,7 @@ def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set
     period = ("journal", "--shop", month.shop.id, "--from", FIRST, "--to", SECOND)
     rows = rows_of(report(set_up, *period, "--adjustments").out)
     records = json.loads(report(set_up, *period, "--adjustments", "--json").out)
-    assert [(one["posting_id"], one["account"], one["debit"]) for one in records] == [
+    assert [(record["posting_id"], record["account"], record["debit"]) for record in records] == [
         (row["posting_id"], row["account"], Decimal(row["debit"]) * 100) for row in rows
     ]
     postings = [row | {"status": "final"} for row in rows_of(report(set_up, *period).out)]

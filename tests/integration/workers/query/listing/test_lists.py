@@ -47,7 +47,7 @@ def long_past(databases: Any, migrated_template: str) -> Iterator[Engine]:
 
 
 def listed_ids(connection, only):
-    return [one.order_id for one in ORDERS.read(connection, only, ByOrderId())]
+    return [row.order_id for row in ORDERS.read(connection, only, ByOrderId())]
 
 
 @pytest.mark.release
@@ -58,18 +58,23 @@ def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
             for shop, order in connection.execute(text("SELECT shop_id, order_id FROM payments"))
         ]
         statuses = find_order_statuses(connection, orders)
-        assert len({(one.state, one.why) for one in statuses.values()}) >= 5
-        for (shop, order), one in statuses.items():
-            for state, why in ((one.state, one.why), (one.state, None), (None, one.why)):
+        assert len({(status.state, status.why) for status in statuses.values()}) >= 5
+        for (shop, order), order_status in statuses.items():
+            for state, why in (
+                (order_status.state, order_status.why),
+                (order_status.state, None),
+                (None, order_status.why),
+            ):
                 assert order in listed_ids(connection, ListFilter(shop, state=state, why=why))
-            for hold in one.holds:
+            for hold in order_status.holds:
                 assert order in listed_ids(
                     connection, ListFilter(shop, hold.seller_id, share_state=hold.state)
                 )
 
 
 @pytest.mark.parametrize(
-    "wanted", [one for one in (*OrderState, *Why) if one not in {OrderState.RELEASED, Why.SELLER_FROZEN}]
+    "wanted",
+    [value for value in (*OrderState, *Why) if value not in {OrderState.RELEASED, Why.SELLER_FROZEN}],
 )
 def test_a_filter_reads_none_of_the_orders_that_are_over(long_past: Engine, wanted: OrderState | Why) -> None:
     state, why = (wanted, None) if isinstance(wanted, OrderState) else (None, wanted)
@@ -92,7 +97,7 @@ def test_remaining_balance_of_a_shop_reads_no_finished_orders(long_past: Engine)
         connection.execute(text("UPDATE payments SET funded_at = received_at"))
         connection.execute(text("ANALYZE holds, payments"))
         before = connection.scalar(_READ)
-        assert [one["what"] for one in find_remaining(connection, shop)] == ["held"]
+        assert [row["what"] for row in find_remaining(connection, shop)] == ["held"]
         assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
 
 
@@ -110,7 +115,7 @@ def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(
     def listed(*arguments: str) -> list[str]:
         capsys.readouterr()
         assert main([*arguments, "--json"]) == 0
-        return [one.get("order") or one["seller_id"] for one in json.loads(capsys.readouterr().out)]
+        return [row.get("order") or row["seller_id"] for row in json.loads(capsys.readouterr().out)]
 
     assert listed("order", "list", shop) == [f"o-{number}" for number in range(5)]
     assert listed("order", "list", shop, "--waits-for", "period") == ["o-3"]

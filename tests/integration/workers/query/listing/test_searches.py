@@ -52,7 +52,7 @@ def test_two_operators_resolve_an_open_shops_dispute_once_it_is_overdue(set_up, 
     for _ in range(2):
         assert "the buyer gets 2.00 CNY back" in set_up(*resolve, *BOB).out
     harness.relay()
-    assert [one.data["amount"] for one in harness.emitted if one.type == "hold.refunded"] == [200]
+    assert [event.data["amount"] for event in harness.emitted if event.type == "hold.refunded"] == [200]
     assert harness.send_orders(order_paid(shop))[0].type == "order.held"
 
 
@@ -64,7 +64,7 @@ def test_disputes_are_listed_by_state_with_what_they_freeze(set_up, harness):
     make_overdue(harness, shop, "old")
 
     def listed(*options):
-        return [one["dispute"] for one in set_up("dispute", "list", "--shop", shop, *options, "--json").json]
+        return [row["dispute"] for row in set_up("dispute", "list", "--shop", shop, *options, "--json").json]
 
     assert listed() == ["old", "new"]
     assert listed("--overdue") == ["old"]
@@ -81,9 +81,13 @@ def test_withdrawals_are_listed_by_state_and_seller(set_up, make_harness):
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     platform = harness.platform(harness.a_shop())
     shop = platform.shop
-    one, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
+    first_seller, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
     assert set_up("seller", "limits", shop, "--currency", "CNY", "--per-withdrawal", "5000").exit_code == 0
-    for seller, amount, name in ((one, 100, "paid"), (one, 6_000, "waits"), (other, 20_000, "refused")):
+    for seller, amount, name in (
+        (first_seller, 100, "paid"),
+        (first_seller, 6_000, "waits"),
+        (other, 20_000, "refused"),
+    ):
         harness.seller_withdraws(platform.withdraws(seller, amount, withdrawal_id=name))
 
     def listed(*options):
@@ -96,7 +100,7 @@ def test_withdrawals_are_listed_by_state_and_seller(set_up, make_harness):
     assert listed("--state", "all", "--seller", other) == [("refused", "rejected")]
     assert listed("--state", "all", "--limit", "2") == [("refused", "rejected"), ("waits", "pending")]
     assert "rejected (insufficient_funds)" in set_up("withdrawal", "list", "--state", "rejected").out
-    assert "60.00 CNY" in set_up("withdrawal", "list", "--seller", one).out
+    assert "60.00 CNY" in set_up("withdrawal", "list", "--seller", first_seller).out
 
 
 def test_orders_are_found_by_buyer_reference_or_amount(set_up, harness):

@@ -181,7 +181,7 @@ def provider_refunds(shop, seller):
     """Add up a seller's `provider_refund` events, as the shop's own books would."""
     signs = {"hold.reduced": 1, "seller.debited": 1, "hold.restored": -1, "seller.debit_reversed": -1}
     with shop.harness.engine.connect() as connection:
-        events = [(one["type"], one["data"]) for one in read_events(connection, shop.id)]
+        events = [(event["type"], event["data"]) for event in read_events(connection, shop.id)]
     return sum(
         signs[type_] * (data["amount"] + data.get("fee_returned", 0) + data.get("fee_restored", 0))
         for type_, data in events
@@ -211,14 +211,14 @@ def test_a_return_is_a_refund_and_a_chargeback_a_clawback_in_every_order_of_even
                 cards.settle(line(step, order, LINES[step]))
     refunds, clawbacks = RETURNS[story]
     found = {
-        one.seller_id: (
-            one.gross,
-            one.refunds,
-            one.clawbacks,
-            one.net,
-            provider_refunds(cards, one.seller_id),
+        total.seller_id: (
+            total.gross,
+            total.refunds,
+            total.clawbacks,
+            total.net,
+            provider_refunds(cards, total.seller_id),
         )
-        for one in periods.totals(periods.start, periods.now())
+        for total in periods.totals(periods.start, periods.now())
     }
     undeclared = 0 if "request" in story else refunds
     net = (100_00 - refunds - clawbacks) * 9 // 10
@@ -269,7 +269,7 @@ def test_a_held_sale_that_its_provider_refunds_in_full_ends_as_refunded(harness,
     cards.settle(line("refund", paid(cards), -100_00))
     asked = {"seller_id": "s-1", "from": periods.start.isoformat(), "to": periods.now().isoformat()}
     answer = send_query(harness, query_tools(harness), cards.id, "statement.requested", **asked).data
-    assert [one["kind"] for one in answer["neutral_movements"]] == ["refunded"]
+    assert [movement["kind"] for movement in answer["neutral_movements"]] == ["refunded"]
     assert periods.close() == SALE | {"refunds": 100_00}
 
 
@@ -278,11 +278,11 @@ def journal(shop, start, end):
         return [*report_journal(connection, shop.id, start, end).records]
 
 
-def in_review(cards, one):
+def in_review(cards, settlement_line):
     """Pay a settlement of one line that fits no order, and return a function that resolves it."""
-    settlement = cards.report(one)
-    cards.entry(one["net"], f"PAYOUT {settlement}")
-    named = {"name": cards.provider, "settlement": settlement, "line": one["line_id"], "why": "x"}
+    settlement = cards.report(settlement_line)
+    cards.entry(settlement_line["net"], f"PAYOUT {settlement}")
+    named = {"name": cards.provider, "settlement": settlement, "line": settlement_line["line_id"], "why": "x"}
     return lambda order, **more: cards.command(ResolveLine(**named, order=order["order_id"], **more))
 
 
@@ -312,7 +312,7 @@ def test_a_capture_that_operators_resolve_later_counts_when_it_is_applied(cards,
     assert periods.close() == {"gross": 40_00, "refunds": 40_00}
     assert journal(cards, *december) == filed
     january = journal(cards, december[1], None)
-    assert {one["order_id"] for one in january if one["kind"] == "line_claimed"} == {order["order_id"]}
+    assert {line["order_id"] for line in january if line["kind"] == "line_claimed"} == {order["order_id"]}
 
 
 def test_a_line_that_is_resolved_twice_keeps_each_periods_order(harness, cards):
@@ -327,7 +327,7 @@ def test_a_line_that_is_resolved_twice_keeps_each_periods_order(harness, cards):
             resolve(order, **options)
     assert {end: journal(cards, periods.start, end) for end in filed} == filed
     named = [
-        {one["order_id"] for one in lines if one["kind"] == "line_suspended"} for lines in filed.values()
+        {line["order_id"] for line in lines if line["kind"] == "line_suspended"} for lines in filed.values()
     ]
     assert named == [{None}, {first["order_id"]}, {second["order_id"]}]
     assert audit_findings(harness.engine) == {}
@@ -431,7 +431,9 @@ def test_a_fee_that_takes_the_whole_price_is_returned_and_restored(harness):
     assert periods.close() == {"clawbacks": 7_00, "net": -7_00}
     shop.settle(line("chargeback_reversal", order, 50_00))
     assert periods.close() == {"clawbacks": -50_00, "fees": 50_00}
-    assert [one.data["owed"] for one in harness.emitted if one.type == "seller.debit_reversed"] == [7_00] * 2
+    assert [event.data["owed"] for event in harness.emitted if event.type == "seller.debit_reversed"] == [
+        7_00
+    ] * 2
 
 
 def test_refunded_orders_appear_once_on_the_pages_of_a_statement(transfers):

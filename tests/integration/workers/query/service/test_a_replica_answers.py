@@ -47,7 +47,7 @@ def test_a_replica_answers_as_of_what_it_has_replayed_and_not_at_all_when_it_is_
                 tools, [an_event(f"/shops/{shop}", "balance.requested", {"request_id": request_id})]
             )
             emitted = harness.emitted[-1].data
-            return sum(one["held"] for one in emitted["balances"]), emitted["as_of"]
+            return sum(balance["held"] for balance in emitted["balances"]), emitted["as_of"]
 
         harness.send_orders(order_paid(shop, order_data(splits={"s-1": 100})))
         snapshots.look()

@@ -170,7 +170,7 @@ def test_a_cancelled_refunded_or_card_order_has_none(harness):
     harness.send_buyer_requests(
         order_cancelled(shop, cancelled), refund_requested(shop, refunded, {"s-1": 10_000})
     )
-    assert [instructions(harness, shop, one) for one in (cancelled, refunded)] == [None, None]
+    assert [instructions(harness, shop, order) for order in (cancelled, refunded)] == [None, None]
     assert instructions(harness, cards.id, cards.order()) is None
 
 

@@ -55,7 +55,9 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     assert (now["held"], now["available"], now["owed"]) == (3_000, 0, 4_000)
     was = ask("balance.requested", seller_id=seller, as_of=then)
     assert was["as_of"].removesuffix("Z") == then.removesuffix("+00:00")
-    assert [(one["held"], one["available"], one["owed"]) for one in was["balances"]] == [(0, 9_900, 0)]
+    assert [(balance["held"], balance["available"], balance["owed"]) for balance in was["balances"]] == [
+        (0, 9_900, 0)
+    ]
 
     def is_settled():
         tools.snapshots.look()
@@ -64,18 +66,20 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
 
     wait_until(is_settled, "no earlier transaction is open, not even one of autovacuum")
     emitted = ask("statement.requested", seller_id=seller, **{"from": before, "to": _now(harness)})
-    assert [(one["kind"], one["amount"], one["balance"]) for one in emitted["movements"]] == [
+    assert [
+        (movement["kind"], movement["amount"], movement["balance"]) for movement in emitted["movements"]
+    ] == [
         ("released", 9_900, 9_900),
         ("withdrawn", -4_000, 5_900),
         ("claimed", -9_900, -4_000),
     ]
-    assert [one.get("order_id") for one in emitted["movements"]] == [
+    assert [movement.get("order_id") for movement in emitted["movements"]] == [
         order["order_id"],
         None,
         order["order_id"],
     ]
     assert emitted["movements"][1]["withdrawal_id"] == withdrawal
-    assert [one.get("commission") for one in emitted["movements"]] == [100, None, -100]
+    assert [movement.get("commission") for movement in emitted["movements"]] == [100, None, -100]
     assert (emitted["opening"], emitted["closing"], emitted["currency"]) == (0, -4_000, "CNY")
     later = ask("statement.requested", seller_id=seller, **{"from": then, "to": "2035-01-01T00:00:00Z"})
     assert "to: at most" in later.get("detail", ""), "400 days"
@@ -197,7 +201,7 @@ def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness)
     last = send_query(harness, tools, shop, "balance.requested", cursor=first["next"]).data
     assert "next" not in last
     assert last["as_of"] == first["as_of"]
-    emitted = {one["seller_id"]: one["held"] for one in (*first["balances"], *last["balances"])}
+    emitted = {balance["seller_id"]: balance["held"] for balance in (*first["balances"], *last["balances"])}
     assert emitted == {f"s-{number:03}": 1_000 for number in range(320)}, "what came later is on no page"
 
     # A seller with more movements than a page has.
@@ -238,8 +242,8 @@ def test_events_come_again_in_their_order_and_then_their_number(harness: Harness
         answer.event_id,
     ]
     assert (answer.type, answer.data["count"]) == ("events.repeated", 3), "answers are not among them"
-    one = send_query(harness, tools, shop, "events.requested", since=since, types=["order.funded"])
-    assert one.data["count"] == 1
+    filtered = send_query(harness, tools, shop, "events.requested", since=since, types=["order.funded"])
+    assert filtered.data["count"] == 1
     assert harness.emitted[-2].data["order_id"] == order["order_id"]
 
 

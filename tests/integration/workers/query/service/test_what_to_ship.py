@@ -132,8 +132,8 @@ def test_a_transfer_order_ships_once_it_is_paid_and_while_it_is_not_disputed(har
     order = shop.order(splits=CART)
     disputed = shop.order(splits=CART)
     assert kept(shop, order) == [0, 0]
-    for one in (order, disputed):
-        shop.entry(10_000, one["bank_reference"])
+    for paid_order in (order, disputed):
+        shop.entry(10_000, paid_order["bank_reference"])
     harness.send_buyer_requests(dispute_opened(shop.id, disputed, dispute_id="d-1", seller_ids=["a"]))
     assert kept(shop, order) == [6_000, 4_000]
     assert kept(shop, disputed) == [0, 4_000]

@@ -39,7 +39,7 @@ def verify(harness, events, *, since, lost=None, is_automatic=True, forged=()):
         engine=harness.engine,
         period=period,
         read=read,
-        is_authentic=lambda one: one.offset not in forged,
+        is_authentic=lambda message: message.offset not in forged,
         republish=republish,
     )
     return verifier.verify(0, len(events) if lost is None else lost, lambda: len(events))

@@ -60,7 +60,7 @@ def market(harness):
 
 
 def named(findings):
-    return [(one.lost.event_id, one.later.event_id, one.key.split()[0]) for one in findings]
+    return [(finding.lost.event_id, finding.later.event_id, finding.key.split()[0]) for finding in findings]
 
 
 def with_id(event, event_id):
@@ -98,12 +98,14 @@ def test_an_event_of_any_type_whose_id_is_taken_is_reported(harness, type_):
 
 
 def orders(market, **same):
-    return [order_paid(market.shop, order_data(splits={one: 100}, **same)) for one in (market.a, market.b)]
+    return [
+        order_paid(market.shop, order_data(splits={seller: 100}, **same)) for seller in (market.a, market.b)
+    ]
 
 
 def references(market):
     reference = fresh("REF")
-    return [orders(market, bank_reference=one)[0] for one in (reference, reference.lower())]
+    return [orders(market, bank_reference=spelling)[0] for spelling in (reference, reference.lower())]
 
 
 def entries(build, data):
@@ -121,7 +123,7 @@ def resolutions(market):
 
 def losses(market):
     order = market.held(provider=market.cards.provider, provider_reference=fresh("pi"))
-    return [loss_assigned(market.shop, order, "l-1", {one: 100}) for one in (market.a, market.b)]
+    return [loss_assigned(market.shop, order, "l-1", {seller: 100}) for seller in (market.a, market.b)]
 
 
 def credits_(market):
@@ -130,18 +132,20 @@ def credits_(market):
         "INSERT INTO shop_cost_limits (shop_id, currency, credit_limit_minor) VALUES (:shop, 'CNY', 1000)",
         shop=market.shop,
     )
-    return [sent.credit_requested(market.shop, one, 100, credit_id="c-1") for one in (market.a, market.b)]
+    return [
+        sent.credit_requested(market.shop, seller, 100, credit_id="c-1") for seller in (market.a, market.b)
+    ]
 
 
 def links(market):
     enable_page(market.harness, market.shop)
     token = fresh("token")
-    return [link_requested(market.shop, one, token) for one in (market.a, market.b)]
+    return [link_requested(market.shop, seller, token) for seller in (market.a, market.b)]
 
 
 def schedules(market):
     allow_schedules(market.harness, market.shop)
-    return [market.platform.sets_schedule(market.a, currency=one) for one in ("CNY", "EUR")]
+    return [market.platform.sets_schedule(market.a, currency=currency) for currency in ("CNY", "EUR")]
 
 
 def statements(_market):
@@ -164,12 +168,12 @@ RIVALS = {
     ),
     ("bank.statement_closed", "account"): statements,
     ("seller.enrolled", "seller_id"): lambda market: [
-        market.platform.enrols("new", password=one) for one in (PASSWORD, NEW)
+        market.platform.enrols("new", password=password) for password in (PASSWORD, NEW)
     ],
     ("seller.link_requested", "link_id"): links,
     ("seller.schedule_set", "seller_id"): schedules,
     ("withdrawal.requested", "withdrawal_id"): lambda market: [
-        market.platform.withdraws(one, 90_000, withdrawal_id="w-1") for one in (market.a, market.b)
+        market.platform.withdraws(seller, 90_000, withdrawal_id="w-1") for seller in (market.a, market.b)
     ],
     ("dispute.opened", "dispute_id"): disputes,
     ("dispute.resolved", "dispute_id"): resolutions,
@@ -221,7 +225,7 @@ def test_a_newer_repeat_of_the_first_request_displaces_nothing(market, key, is_f
 def test_both_events_are_named_with_their_sellers_and_amounts(market):
     lost, newer = RIVALS["withdrawal.requested", "withdrawal_id"](market)
     [finding] = run(market, [lost], [newer])
-    assert [str(one) for one in (finding.lost, finding.later)] == [
+    assert [str(side) for side in (finding.lost, finding.later)] == [
         f"withdrawal.requested {event.envelope.id}"
         f" (withdrawal_id w-1, seller_id {seller}, destination_id d-1, 900.00 CNY)"
         for event, seller in ((lost, market.a), (newer, market.b))
@@ -248,8 +252,8 @@ def test_a_refund_that_only_the_restored_version_gate_rejects_is_reported(market
     too_much = sent.refund_requested(market.shop, order, {market.b: 5_001})
     with unfinalized(harness.engine, "0138"):
         findings = run(market, [*lost, lost[0], too_much], [])
-    assert [one.lost.event_id for one in findings] == [one.envelope.id for one in lost]
-    for decision in (to_decision(one, {}) for one in findings):
+    assert [finding.lost.event_id for finding in findings] == [event.envelope.id for event in lost]
+    for decision in (to_decision(finding, {}) for finding in findings):
         assert "rejected in the replay: refunds: `fee` is not supported" in decision.detail
         assert "migrate --finalize" in decision.remedy
 
@@ -371,7 +375,7 @@ def test_a_copy_of_the_lost_request_in_the_junks_batch_hides_nothing(market):
 @pytest.mark.parametrize("key", [("order.paid", "order_id"), None])
 def test_a_forged_earlier_copy_of_the_newer_event_hides_nothing(market, key):
     lost, newer = RIVALS[key](market) if key else (order_paid(market.shop, event_id="e-1") for _ in range(2))
-    assert [one.kind for one in run(market, [newer, lost], [newer], forged={0})] == ["displaced"]
+    assert [finding.kind for finding in run(market, [newer, lost], [newer], forged={0})] == ["displaced"]
 
 
 @pytest.mark.parametrize("is_forged", [False, True])
@@ -381,7 +385,8 @@ def test_only_an_authentic_lost_withdrawal_holds_back_the_transfer_with_its_id(
 ):
     event = {"event_id": "e-1"} if shares_event_id else {}
     lost, newer = (
-        market.platform.withdraws(one, 100, withdrawal_id="w-1", **event) for one in (market.a, market.b)
+        market.platform.withdraws(seller, 100, withdrawal_id="w-1", **event)
+        for seller in (market.a, market.b)
     )
     [finding] = run(market, [lost], [newer], forged={0} if is_forged else ())
     assert finding.is_transfer_taken == (not is_forged)
@@ -433,12 +438,12 @@ def test_at_any_bank_a_lost_payment_does_not_settle_the_transfer_that_took_its_i
     compare_payees(harness.engine, harness.transfer_tools)
     harness.execute("DELETE FROM forgotten")
     scan(harness)
-    assert [one.subject for one in find_decisions(harness.engine, list)[1]].count(id_) == 1
+    assert [decision.subject for decision in find_decisions(harness.engine, list)[1]].count(id_) == 1
 
     execute(harness, ResolveWithdrawal(shop=market.shop, withdrawal="w-1", made=False, evidence="x", why="x"))
     execute(harness, ResumePayouts(why="x"))
     ask_about_ended(harness)
-    assert [one.type for one in harness.emitted if one.type.startswith("payout.")] == ["payout.failed"]
+    assert [event.type for event in harness.emitted if event.type.startswith("payout.")] == ["payout.failed"]
     assert balance(harness.engine, market.shop, market.b)["available"] == 90_000
     harness.execute("DELETE FROM replays")
 

@@ -61,7 +61,7 @@ def test_it_waits_for_a_credit_that_is_matched_between_two_of_its_statements(har
         event.listen(connection, "after_cursor_execute", match)
         withdrawal = RequestedWithdrawal(shop, "s-1", "CNY", 10_000)
         assert have_money_soon(connection, [withdrawal], within=timedelta(days=8))
-    assert [one.type for one in emitted] == ["order.funded"]
+    assert [event.type for event in emitted] == ["order.funded"]
 
 
 def test_a_hold_that_waits_for_the_exposure_limit_is_not_waited_for(harness: Harness) -> None:

@@ -243,7 +243,7 @@ def test_an_old_lost_message_whose_id_was_taken_since_the_restore_is_reported(si
         assert replays.ask_for_replay(connection, since=since, asked_by="ada", why="restored")
     assert replay_next(site.process, threading.Event())
     with site.engine.connect() as connection:
-        assert [one.lost.event_id for one in find_open_findings(connection)] == [event_id]
+        assert [finding.lost.event_id for finding in find_open_findings(connection)] == [event_id]
         assert replays.find_newest_replay(connection).not_taken == 1
 
 

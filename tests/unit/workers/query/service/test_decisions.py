@@ -63,9 +63,9 @@ def test_future_times_are_not_answered(ahead: int, refused: bool) -> None:  # no
 
 
 def test_a_time_is_settled_when_all_that_had_begun_by_then_is_over() -> None:
-    one, two, three = (NOON + timedelta(seconds=seconds) for seconds in range(3))
-    samples = [(one, frozenset({"a"})), (two, frozenset({"a", "b"})), (three, frozenset({"b", "c"}))]
+    first, second, third = (NOON + timedelta(seconds=seconds) for seconds in range(3))
+    samples = [(first, frozenset({"a"})), (second, frozenset({"a", "b"})), (third, frozenset({"b", "c"}))]
     assert newest_settled(samples, frozenset({"a", "b"})) is None
-    assert newest_settled(samples, frozenset({"b"})) == one
-    assert newest_settled(samples, frozenset({"a"})) == three, "who runs since then began later"
+    assert newest_settled(samples, frozenset({"b"})) == first
+    assert newest_settled(samples, frozenset({"a"})) == third, "who runs since then began later"
     assert newest_settled([], frozenset()) is None

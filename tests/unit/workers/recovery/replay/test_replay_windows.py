@@ -111,7 +111,7 @@ def test_orders_with_one_reference_keep_their_order_so_that_the_same_one_is_reje
 def test_withdrawals_between_orders_add_one_window_for_all_sellers() -> None:
     orders = [order(f"o-{number}") for number in range(100)]
     withdrawals = [withdrawal(f"s-{number}") for number in range(100)]
-    assert windows([one for pair in zip(orders, withdrawals, strict=True) for one in pair]) == [
+    assert windows([sample for pair in zip(orders, withdrawals, strict=True) for sample in pair]) == [
         orders,
         withdrawals,
     ]
@@ -130,7 +130,9 @@ def test_a_debit_overtakes_neither_its_order_nor_its_credit() -> None:
 
 def test_a_forged_timestamp_does_not_count() -> None:
     forged = kept("order.paid", {"order_id": "o-2"}, **{"webhook-timestamp": str(SIGNED_AT + 3_600)})
-    assert latest([order("o-1"), forged], lambda one: one != forged) == datetime.fromtimestamp(SIGNED_AT, UTC)
+    assert latest([order("o-1"), forged], lambda sample: sample != forged) == datetime.fromtimestamp(
+        SIGNED_AT, UTC
+    )
 
 
 def test_withdrawal_names_its_seller_and_signing_time() -> None:
@@ -208,10 +210,13 @@ def may_overtake(later, earlier):
 @given(st.lists(st.sampled_from(_SAMPLES)))
 def test_windows_hold_every_message_once_and_after_those_it_depends_on(samples) -> None:
     messages = [
-        replace(one, message=replace(one.message, offset=offset)) for offset, one in enumerate(samples)
+        replace(sample, message=replace(sample.message, offset=offset))
+        for offset, sample in enumerate(samples)
     ]
     placed = sorted(
-        (one.message.offset, position) for position, window in enumerate(windows(messages)) for one in window
+        (sample.message.offset, position)
+        for position, window in enumerate(windows(messages))
+        for sample in window
     )
     assert [offset for offset, _ in placed] == list(range(len(messages)))
     for (earlier, first), (later, second) in combinations(placed, 2):
