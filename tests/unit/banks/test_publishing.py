@@ -13,7 +13,7 @@ from schemas.envelope import MAX_BATCH_EVENTS, parse_message
 
 @dataclass
 class Broker:
-    """Confirms everything, and remembers it."""
+    """Confirms and records every message."""
 
     messages: list[Outgoing] = field(default_factory=list)
 
@@ -30,8 +30,8 @@ class EventSource:
         self.emitted += [event.id for event in events]
 
 
-def test_long_texts_make_more_messages_and_none_that_is_refused() -> None:
-    """A message above the bound goes to quarantine with all the credits in it."""
+def test_events_with_long_texts_are_split_into_messages_within_the_limit() -> None:
+    """A message above the size limit would be quarantined with all its credits."""
     texts = {name: "\U0001f4b6" * most for name, most in (("text", 500), ("bank_reference", 140))}
     quoted = dict.fromkeys(("end_to_end_id", "entry_reference"), "💶" * 140)
     events = [

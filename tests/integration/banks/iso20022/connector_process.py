@@ -34,7 +34,7 @@ START_SECONDS = 60
 def environment(
     engine: Engine, database_url: str, broker_url: str, tmp_path: Path
 ) -> Iterator[dict[str, str]]:
-    """The connector's own: its login may do nothing outside of its schema."""
+    """The connector's environment, whose login has no privileges outside its schema."""
     with engine.begin() as connection:
         grant_roles(connection)
     login = f"hf-bank-{secrets.token_hex(4)}"

@@ -1,4 +1,4 @@
-"""An account's history, ranges in which it is exported, and the check of what they have booked."""
+"""An account's history, the date ranges in which it is exported, and a check of the booked entries."""
 
 from collections import Counter
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""What `bank files add` refuses, what its preview says, and that the connector does just that."""
+"""What `bank files add` refuses, what its preview shows, and that the connector books exactly that."""
 
 import gzip
 import zipfile
@@ -108,13 +108,13 @@ def test_preview_has_the_account_days_balances_and_totals(bank):
     assert statement.warnings == []
 
 
-def test_credit_slipped_between_true_balances_is_warned_of(add):
+def test_added_statement_that_does_not_add_up_gives_a_warning(add):
     result = add(iso.statement([CREDIT], "0.00", "0.00"))
     assert "does not add up" in result.warning
 
 
 @pytest.mark.parametrize("offset", ["charges", "a debit"])
-def test_small_entry_that_hides_a_large_credit_is_warned_of(bank, add, offset):
+def test_small_entry_that_hides_a_large_credit_gives_a_warning(bank, add, offset):
     if offset == "charges":
         parts = [("ACME-100001", "1000.00"), ("ACME-100002", "1.00")]
         entry = iso.Entry("1.00", batch="B", parts=parts, charges="500.00")
@@ -127,7 +127,7 @@ def test_small_entry_that_hides_a_large_credit_is_warned_of(bank, add, offset):
     assert "such as 1.00 EUR on 2026-12-18, with credits of 100" in result.warning
 
 
-def is_warned_of(bank, *contents):
+def has_warning(bank, *contents):
     members = preview(bank, zipped({f"{number}.xml": content for number, content in enumerate(contents)}))
     return any("twice" in warning for warning in members[-1].statements[0].warnings)
 
@@ -154,24 +154,24 @@ LATER_EXPORTS = {
 
 @pytest.mark.parametrize("is_one_upload", [False, True], ids=["after the first is booked", "in one upload"])
 @pytest.mark.parametrize("name", LATER_EXPORTS)
-def test_approver_is_warned_exactly_if_a_booked_credit_comes_altered(bank, add, name, is_one_upload):
+def test_approver_is_warned_only_if_a_booked_credit_reappears_altered(bank, add, name, is_one_upload):
     later, times, is_altered = LATER_EXPORTS[name]
     if not is_one_upload:
         bank.receive("first.xml", STATEMENT)
-    assert is_warned_of(bank, *([STATEMENT, later] if is_one_upload else [later])) is is_altered
+    assert has_warning(bank, *([STATEMENT, later] if is_one_upload else [later])) is is_altered
     add(zipped({"a.xml": STATEMENT, "b.xml": later}))
     bank.read_added()
     assert bank.amounts() == [20_000] * times
 
 
-def test_mt940_exported_again_is_warned_of_only_if_it_was_altered(bank):
+def test_repeated_mt940_export_gives_a_warning_only_if_altered(bank):
     bank.configure('book_by = "mt940"')
     bank.receive("first.sta", MT940)
     again = MT940.replace(b"S-1", b"S-2").replace(b"NONREF", b"NONREF//B-2")
-    assert not is_warned_of(bank, again)
+    assert not has_warning(bank, again)
     bank.receive("again.sta", again)
     assert bank.amounts() == [20_000]
-    assert is_warned_of(bank, again.replace(b"ACME-100001", b"ACME-100001."))
+    assert has_warning(bank, again.replace(b"ACME-100001", b"ACME-100001."))
 
 
 @pytest.mark.parametrize(
@@ -193,14 +193,14 @@ def test_mt940_exported_again_is_warned_of_only_if_it_was_altered(bank):
     ids=range(12),
 )
 @pytest.mark.parametrize("is_packed", [False, True], ids=["alone", "beside a statement"])
-def test_member_that_cannot_be_shown_refuses_the_whole_upload(bank, add, member, cause, is_packed):
+def test_zip_member_without_a_preview_refuses_the_whole_upload(bank, add, member, cause, is_packed):
     with pytest.raises(CommandFailed, match=cause):
         add(zipped({"a.xml": STATEMENT, "more.zip": zipped({"b": member})}) if is_packed else member)
     bank.read_added()
     assert bank.emitted() == []
 
 
-def test_mt940_with_an_imitated_entry_is_refused_until_its_remedy_is_followed(bank, add):
+def test_mt940_with_an_injected_entry_is_refused_until_corrected(bank, add):
     bank.configure('book_by = "mt940"')
     imitated = MT940.replace(b":62F:", b":61:261218C900,00NTRFACME-100002\r\n:62F:")
     with pytest.raises(CommandFailed, match="put a space before its :61: in the file and add that"):
@@ -210,7 +210,7 @@ def test_mt940_with_an_imitated_entry_is_refused_until_its_remedy_is_followed(ba
     assert bank.amounts() == [20_000]
 
 
-def test_damaged_member_refuses_the_intact_ones(add):
+def test_damaged_zip_member_refuses_the_whole_upload(add):
     packed = zipped({"a.xml": STATEMENT, "b.xml": b"second member"}, zipfile.ZIP_STORED)
     with pytest.raises(CommandFailed, match=r"member b\.xml can't be unpacked"):
         add(packed.replace(b"second", b"broken"))
@@ -231,7 +231,7 @@ def test_upload_past_a_limit_is_refused(add, pack, cause):
         add(pack())
 
 
-def test_entries_of_all_members_count_against_one_limit(add, monkeypatch):
+def test_entries_of_all_zip_members_count_against_one_limit(add, monkeypatch):
     monkeypatch.setattr(previews, "MAX_ENTRIES", 5)
     days = {f"{number}.xml": iso.statement([CREDIT, CREDIT], sequence=number) for number in (1, 2)}
     with pytest.raises(CommandFailed, match="more than 5 entries: export fewer days"):
@@ -251,7 +251,7 @@ def test_zip_of_exactly_10_mib_is_booked(bank, add):
     [("camt.053", as_report(STATEMENT)), ("camt.053", MT940), ("mt940", STATEMENT), ("camt.052", STATEMENT)],
     ids=["camt.052", "MT940", "camt.053 for MT940", "camt.053 for camt.052"],
 )
-def test_format_that_would_book_nothing_is_refused_until_its_remedy_is_followed(bank, add, book_by, content):
+def test_file_in_another_format_than_book_by_is_refused_until_reconfigured(bank, add, book_by, content):
     bank.configure(f'book_by = "{book_by}"')
     with pytest.raises(CommandFailed, match="would book nothing, because `book_by`") as refusal:
         add(content)
@@ -283,7 +283,7 @@ def test_statement_is_refused_until_its_last_day_has_ended_at_the_bank(bank, boo
     assert preview(bank, content, END_OF_DAY)
 
 
-def test_camt_052_is_refused_only_if_it_was_created_on_its_last_day(bank):
+def test_camt_052_is_refused_unless_created_after_its_last_day(bank):
     bank.configure('book_by = "camt.052"')
     at_noon = as_report(STATEMENT)
     next_week = END_OF_DAY + timedelta(days=7)
@@ -360,7 +360,7 @@ def test_preview_names_exactly_the_payments_that_the_connector_then_changes(bank
     assert dict(changed) == expected
 
 
-def test_rejection_behind_a_booked_debit_is_shown_and_fails_nothing(bank, add):
+def test_rejection_after_a_booked_debit_is_previewed_but_fails_no_payment(bank, add):
     file = written(bank, "w-1", "w-2", "w-3")
     debited = statement_of(debit("30.00", batch=file))
     upload = zipped({"a.xml": debited, "b.xml": iso.status_report(file, "RJCT")})
@@ -371,7 +371,8 @@ def test_rejection_behind_a_booked_debit_is_shown_and_fails_nothing(bank, add):
     assert shown == ["settles"] * 3 + ["fails"] * 3
 
 
-def test_rejection_behind_a_debit_is_shown_since_the_reader_may_refuse_that_statement(bank, add):
+def test_rejection_after_a_debit_applies_if_that_statement_is_refused(bank, add):
+    """That is why the preview shows both changes."""
     file = written(bank, "w-1")
     bank.receive("first.xml", STATEMENT)
     revised = statement_of(debit("10.00", end_to_end_id="w-1"))
@@ -383,7 +384,7 @@ def test_rejection_behind_a_debit_is_shown_since_the_reader_may_refuse_that_stat
     assert shown == ["settles", "fails"]
 
 
-def test_file_is_refused_without_by_hand_but_an_approved_one_is_still_read(bank, add):
+def test_disabling_by_hand_refuses_new_files_but_reads_approved_ones(bank, add):
     add(STATEMENT)
     bank.by_hand = False
     bank.configure()
@@ -399,7 +400,7 @@ def test_file_is_refused_until_the_upgrade_is_finalized(bank, add):
 
 
 @pytest.mark.parametrize("change", ["bank profile", "signing key"])
-def test_file_approved_before_the_connector_changed_is_refused_and_can_be_added_again(bank, add, change):
+def test_file_approved_before_a_profile_or_key_change_needs_adding_again(bank, add, change):
     add(STATEMENT)
     if change == "signing key":
         bank.signing_key = Ed25519PrivateKey.generate()
@@ -445,7 +446,7 @@ def test_added_file_needs_no_pgp_signature(bank, add):
     assert bank.amounts() == [20_000]
 
 
-def test_added_file_does_not_wait_to_settle(bank, add):
+def test_added_file_is_read_without_the_settle_delay(bank, add):
     bank.restart(folders=bank.profile.folders.model_copy(update={"settle_seconds": 3_600}))
     add(STATEMENT)
     bank.read_added()

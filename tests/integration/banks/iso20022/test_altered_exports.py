@@ -71,7 +71,7 @@ ALTERED = {
 
 
 @pytest.mark.parametrize("name", ALTERED)
-def test_altered_statement_is_refused_and_one_operator_cannot_have_it_read(bank, add, name):
+def test_altered_statement_is_refused_even_when_retried(bank, add, name):
     add(iso.statement([LARGE, SMALL], "0", "300"))
     add(ALTERED[name])
     bank.execute("UPDATE connector.received_files SET state = 'retry' WHERE state = 'refused'")
@@ -99,7 +99,7 @@ def test_entry_that_is_altered_in_an_overlapping_export_is_booked_once(bank, add
     ("form", "history"), [("camt.053", with_bank_ids(HISTORY)), ("mt940", HISTORY)], ids=["camt", "MT940"]
 )
 @pytest.mark.parametrize("case", RANGES)
-def test_true_exports_are_booked_in_any_order(bank, add, form, history, case):
+def test_unaltered_exports_are_booked_in_any_order(bank, add, form, history, case):
     for ranges in sorted({*permutations(RANGES[case])})[::2]:
         start_again(bank, form)
         for number, (first, last) in enumerate(ranges):
@@ -108,7 +108,7 @@ def test_true_exports_are_booked_in_any_order(bank, add, form, history, case):
         check_books(bank, history, ranges)
 
 
-def test_part_of_a_booked_day_is_warned_of_whatever_its_entries_look_like(bank, add):
+def test_export_of_part_of_a_booked_day_always_gives_a_warning(bank, add):
     third = replace(SMALL, servicer_reference="B-3")
     add(iso.statement([LARGE, SMALL, third], "0", "400"))
     altered = replace(SMALL, payer=iso.BUYERS.replace("E", "\N{CYRILLIC CAPITAL LETTER IE}"))
@@ -155,7 +155,7 @@ def test_pages_of_several_days_may_have_different_ids_and_repeat_the_balances(ba
     assert bank.amounts() == [20_000, 10_000]
 
 
-def test_mt940_entry_whose_value_date_is_in_the_next_export_is_not_missed_there(bank, add):
+def test_mt940_export_may_omit_an_entry_value_dated_in_its_period(bank, add):
     def mt940(opening, entries, closing):
         lines = "".join(f":61:2612{entry},NTRFNONREF\r\n:86:ACME-100001\r\n" for entry in entries)
         header = f":20:X\r\n:25:{iso.OURS}\r\n:28C:0\r\n"

@@ -34,7 +34,9 @@ ROWS = {
 }
 
 
-def test_each_way_to_return_money_costs_the_seller_once(environment, harness, broker_url, tmp_path):
+def test_each_kind_of_refund_or_chargeback_is_charged_to_the_seller_once(
+    environment, harness, broker_url, tmp_path
+):
     shop = CardShop(harness, currency="EUR")
     balances = [0]
     harness.execute("UPDATE providers SET format = 'stripe' WHERE provider = :name", name=shop.provider)

@@ -82,7 +82,7 @@ def test_any_order_of_files_gives_the_same_books(
 
 
 def fetched(side: SftpSide, incoming: Path, count: int) -> list[str]:
-    """Look until so many files are here."""
+    """Fetch until `count` files have been downloaded."""
     incoming.mkdir(exist_ok=True)
 
     def are_here() -> bool:
@@ -137,7 +137,7 @@ def test_a_file_that_the_server_deletes_on_download_is_kept(server, tmp_path):
 
 
 @pytest.mark.parametrize(("size", "at_most"), [(2_000, None), (1_200_000, None), (50_000, 7_000)])
-def test_a_file_is_read_in_order_and_once_beyond_its_end(server, tmp_path, size, at_most):
+def test_download_reads_sequentially_with_one_read_past_the_end(server, tmp_path, size, at_most):
     server.on_open = Path.unlink
     server.is_streaming = True
     server.read_at_most = at_most
@@ -167,7 +167,7 @@ def test_a_file_that_replaces_a_downloaded_one_is_downloaded_too(server, tmp_pat
     assert (tmp_path / "incoming/a.xml").read_bytes() == b"first"
 
 
-def test_an_interrupted_download_is_dropped_only_for_a_complete_one(server, tmp_path):
+def test_partial_download_is_deleted_only_if_the_complete_file_arrives(server, tmp_path):
     incoming = tmp_path / "incoming"
     incoming.mkdir()
     (incoming / ".gone.xml.part").write_bytes(b"only copy")

@@ -34,7 +34,7 @@ SOLD = TransferInstruction(
 )
 
 
-def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
+def test_connector_process_sends_payouts_and_publishes_credits(
     environment: dict[str, str], broker_url: str, tmp_path: Path
 ) -> None:
     public_key = make_signing_key(tmp_path / "bank.key")

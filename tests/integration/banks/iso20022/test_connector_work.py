@@ -1,4 +1,4 @@
-"""The connector's periodic work does not grow with its history, and it still notices what is lost."""
+"""The connector's periodic work does not grow with its history, and it still detects lost data."""
 
 import os
 from collections import Counter
@@ -85,7 +85,7 @@ def test_rounds_and_new_statements_cost_the_same_with_ten_times_the_history(bank
     assert work[1].total() < min(1.5 * work[0].total(), 1_000), work
 
 
-def test_retention_reads_only_what_has_become_old_or_was_spared(bank):
+def test_retention_work_does_not_grow_with_history(bank):
     bank.keep_for_30_days("other")
     bank.execute("ALTER TABLE connector.lines ALTER seq RESTART")
     work = []
@@ -121,7 +121,7 @@ def test_a_later_retention_pass_erases_what_was_too_young(bank):
     assert bank.query("SELECT count(payer) FROM connector.lines") == [0]
 
 
-def test_kept_is_compared_in_full_before_a_file_is_written(connector):
+def test_archive_is_fully_checked_before_a_payment_file_is_written(connector):
     for name in ("w-1", "w-2"):
         connector.pay(name)
         connector.write()

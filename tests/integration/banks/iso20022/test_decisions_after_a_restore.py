@@ -1,4 +1,4 @@
-"""Operators' decisions meet statements that were first read under other conditions."""
+"""Operators' decisions about statements read by an earlier release, or read again after a restore."""
 
 from datetime import date
 
@@ -11,7 +11,8 @@ from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import written
 
 
-def test_batch_debit_with_a_cancelled_payment_keeps_the_line_that_release_0_11_gave_it(bank):
+def test_batch_debit_with_a_cancelled_payment_stays_unmatched_before_finalization(bank):
+    """That is the entry that release 0.11 published for it."""
     file = written(bank, "w-1", "w-2", "w-3")
     debit = iso.Entry("20.00", "DBIT", code="PMNT/ICDT/ESCT", batch=file, servicer_reference="B-1")
     with unfinalized(bank.engine, "0148"):
@@ -22,7 +23,7 @@ def test_batch_debit_with_a_cancelled_payment_keeps_the_line_that_release_0_11_g
     assert [(line["amount"], line["kind"]) for line in bank.emitted()] == [(2_000, "other")]
 
 
-def test_assignment_leaves_no_break_if_its_debit_comes_again_in_a_longer_export(bank):
+def test_assigned_debit_repeated_in_a_longer_export_causes_no_statement_gap(bank):
     history = [
         Booking(date(2026, 12, 7), 70, bank_id="B-1"),
         Booking(date(2026, 12, 9), -10, text="", bank_id="B-2"),

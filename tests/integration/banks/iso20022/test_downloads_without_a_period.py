@@ -18,7 +18,7 @@ ALL = sorted(100 * euros for _, euros in CREDITS)
 
 
 def download(first, last, *, opening_day=None):
-    """Write the credits of these days; only the balances tell the period."""
+    """Write the credits of these days; only the balances show the period."""
     opening, closing = (sum(euros for day, euros in CREDITS if day < end) for end in (first, last + 1))
     balances = balance("OPBD", f"{opening}", day=date(2026, 12, opening_day or first))
     balances += balance("CLBD", f"{closing}", day=date(2026, 12, last))
@@ -59,7 +59,7 @@ def test_an_opening_balance_with_the_day_of_the_download_hides_no_overlap(bank):
     assert amounts(bank) == ALL
 
 
-def test_the_published_period_stays_the_closing_day(bank):
+def test_statement_without_a_period_covers_only_its_closing_day(bank):
     bank.send(download(1, 10))
     assert bank.query("SELECT first_day FROM connector.statements") == [date(2026, 12, 10)]
 
@@ -72,7 +72,7 @@ def test_days_that_were_booked_from_mt940_are_not_booked_again(bank):
     assert amounts(bank) == [1100]
 
 
-def test_files_that_release_0_7_read_give_the_same_lines_after_a_restore(bank):
+def test_files_read_by_release_0_7_keep_their_lines_after_restore(bank):
     """Holdfast has the repeated lines too, and operators may have decided about them."""
     with unfinalized(bank.engine, "0125"):
         bank.send(download(1, 10), download(1, 18))
@@ -94,9 +94,7 @@ def test_a_new_download_is_compared_with_those_that_release_0_7_read(bank, old, 
 
 
 @pytest.mark.release
-def test_a_running_connector_books_them_once_from_a_server_that_hands_each_out_once(
-    running, connector, server
-):
+def test_overlapping_files_from_a_download_once_server_are_booked_once(running, connector, server):
     server.on_open = Path.unlink
     server.is_streaming = True
     for number, period in enumerate([(1, 10), (1, 18)]):

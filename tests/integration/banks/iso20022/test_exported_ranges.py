@@ -46,7 +46,7 @@ def test_random_exports_and_then_the_whole_period_leave_no_break(bank, form, see
 
 
 @pytest.mark.parametrize("form", FORMATS)
-def test_an_export_that_ended_at_noon_is_completed_on_its_own_day(bank, form):
+def test_partial_days_export_is_completed_by_a_later_export(bank, form):
     start_again(bank, form)
     send(bank, form, [(7, 15)], HISTORY[:4])
     send(bank, form, [(10, 21)])
@@ -71,7 +71,7 @@ def test_exports_without_a_period_fill_a_skipped_week(bank, ranges):
     assert "gap" not in bank.breaks()
 
 
-def test_an_export_without_a_period_covers_the_quiet_days_after_its_repeats(bank):
+def test_export_without_a_period_covers_empty_days_after_repeated_entries(bank):
     for first, last in [(7, 7), (10, 10), (7, 9)]:
         bank.send(export(HISTORY, december(first), december(last), "camt.053").replace(b"FrToDt", b"Othr"))
     assert breaks(bank) == []
@@ -93,7 +93,7 @@ def test_a_skipped_week_names_the_days_to_export(bank, form):
         assert message.endswith("export 2026-12-14 to 2026-12-18")
 
 
-def test_a_gap_between_adjacent_days_names_both_to_export(bank):
+def test_gap_between_adjacent_days_asks_to_export_both_days(bank):
     send(bank, "camt.053", [(7, 15)], HISTORY[:4])
     send(bank, "camt.053", [(16, 21)])
     [message] = breaks(bank)

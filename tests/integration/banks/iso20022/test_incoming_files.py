@@ -82,7 +82,7 @@ def test_each_message_of_a_mixed_file_is_read_as_its_own_kind(connector):
     assert files(connector, "read") == ["day.1.xml", "day.2.xml", "day.3.xml", "day.xml"]
 
 
-def test_a_file_that_fails_on_our_side_is_tried_again_and_blocks_nothing(connector):
+def test_file_that_hits_a_local_error_is_retried_without_blocking_others(connector):
     obstacle = connector.profile.folders.done / "1.xml"
     obstacle.mkdir()
     (connector.profile.folders.incoming / "1.xml").write_bytes(statement(1))

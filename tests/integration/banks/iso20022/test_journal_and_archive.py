@@ -34,7 +34,7 @@ def test_payouts_lost_in_a_restore_are_never_paid_again(connector: Connector) ->
     assert connector.write() == 1
     assert connector.paid() == ["w-1"]
     connector.forget_everything()
-    # The payout worker says it again; and asks for what it had said before.
+    # The payout worker submits it again, and queries the transfers that it submitted before.
     assert connector.pay("w-1")["state"] == "pending"
     connector.pay("w-2", 500)
     assert connector.write() == 1, "the file that is known again has left already"
@@ -75,7 +75,7 @@ def test_missing_archived_files_block_writing_until_operators_decide(connector: 
 def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     connector: Connector, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, place: str
 ) -> None:
-    """One that everybody took for dead wakes up while another has begun, at the worst of moments."""
+    """A connector that was presumed dead resumes, at each failpoint, after another has started."""
     copied = connector.profile.folders.model_copy(update={"kept": tmp_path / "copied"})
     shutil.copytree(connector.profile.folders.kept, copied.kept)
 
@@ -101,8 +101,8 @@ def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     assert connector.paid() == ["w-1"]
 
 
-def test_a_decision_that_shows_after_its_process_has_died_is_paid_by_the_next(connector: Connector) -> None:
-    """Its COMMIT waits for a standby while the next process starts, and is through amid that one's pass."""
+def test_file_committed_after_its_process_died_is_sent_by_the_next(connector: Connector) -> None:
+    """Its COMMIT waits for a standby while the next process starts, and completes during that one's pass."""
     connector.pay("w-1")
     with ThreadPoolExecutor(1) as pool:
         with connector.engine.begin() as dying:
@@ -119,7 +119,7 @@ def test_a_decision_that_shows_after_its_process_has_died_is_paid_by_the_next(co
     assert connector.paid() == ["w-1"]
 
 
-def test_one_connector_works_on_a_database_and_for_one_bank(connector: Connector) -> None:
+def test_database_admits_one_connector_and_one_bank(connector: Connector) -> None:
     connector.execute("DELETE FROM connector.journal")
     first = ConnectorLock(connector.engine, "haus")
     other = ConnectorLock(connector.engine, "other")
@@ -136,10 +136,10 @@ def test_one_connector_works_on_a_database_and_for_one_bank(connector: Connector
             journal.hold()
 
 
-def test_the_server_lets_go_of_a_connector_that_is_silent_and_not_of_one_that_insists(
+def test_database_ends_a_silent_connectors_lock_session(
     connector: Connector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A machine without power says no goodbye; and a session that was lost is followed by one like it."""
+    """A machine that loses power does not close its session. The replacement session has the same timeout."""
     connector.execute("DELETE FROM connector.journal")
     monkeypatch.setattr(lock, "_SILENT_AT_MOST", "1s")
     holders = f"""
@@ -149,14 +149,14 @@ def test_the_server_lets_go_of_a_connector_that_is_silent_and_not_of_one_that_in
     connector_lock = ConnectorLock(connector.engine, "haus")
     for _ in range(2):
         connector_lock.hold()
-        # In a transaction the server would end it between two looks.
+        # Inside a transaction, the server would end the session between two checks.
         assert connector.query(holders) == ["idle"]
         wait_until(lambda: not connector.query(holders), what="the silent session's end")
         with pytest.raises(OperationalError):
             connector_lock.hold()
 
 
-def test_bank_status_applies_on_every_level_and_only_a_booking_settles(connector: Connector) -> None:
+def test_status_reports_can_reject_payments_but_only_a_debit_settles(connector: Connector) -> None:
     for number in (1, 2, 3):
         connector.pay(f"w-{number}")
     connector.write()
@@ -191,7 +191,7 @@ def test_bank_status_applies_on_every_level_and_only_a_booking_settles(connector
     assert [line["kind"] for line in connector.emitted()] == ["transfer", "transfer", "transfer_return"]
 
 
-def test_a_payout_that_somebody_names_in_a_payment_is_paid_all_the_same(connector: Connector) -> None:
+def test_incoming_credit_that_quotes_a_payout_id_does_not_stop_it(connector: Connector) -> None:
     connector.pay("w-1")
     entry = iso.Entry("0.01", end_to_end_id="w-1", return_reason="AC04")
     connector.receive("1.xml", iso.statement([entry], "0.00", "0.01"))
@@ -202,7 +202,7 @@ def test_a_payout_that_somebody_names_in_a_payment_is_paid_all_the_same(connecto
 
 def test_entry_is_published_once_whichever_file_contains_it(connector: Connector) -> None:
     entries = [iso.Entry("1.00", text=["ACME-1"], servicer_reference=f"R-{n}") for n in (1, 2)]
-    # Two that are alike in everything are two.
+    # Two identical entries are both booked.
     entries += [iso.Entry("5.00", text=["ACME-5"])] * 2
     whole = iso.statement(entries, "0.00", "12.00")
     connector.receive("1.xml", whole)
@@ -228,7 +228,7 @@ def test_entry_is_published_once_whichever_file_contains_it(connector: Connector
     ]
 
 
-def test_a_refund_goes_to_the_payers_account_which_nobody_else_learns(connector: Connector) -> None:
+def test_refund_goes_to_the_payers_account_without_publishing_that_account(connector: Connector) -> None:
     connector.receive("1.xml", iso.statement([iso.Entry("10.00", text=["ACME-1"])], "0.00", "10.00"))
     [credit] = connector.emitted()
     assert iso.BUYERS not in json.dumps(credit)
@@ -265,7 +265,7 @@ def test_in_notification_mode_a_statement_only_closes_the_day(connector: Connect
     assert connector.query("SELECT statement_id FROM connector.statements") == [f"{iso.DAY:%Y%m%d}"]
 
 
-def test_a_refund_to_a_number_that_is_no_iban_needs_its_bank(connector: Connector) -> None:
+def test_refund_to_a_non_iban_account_needs_the_payers_bank_code(connector: Connector) -> None:
     """The same number at our own bank is another person's account."""
     terms = connector.profile.payments.model_copy(update={"plain_accounts": True})
     connector.profile = connector.profile.model_copy(update={"payments": terms})
@@ -298,7 +298,7 @@ def test_credit_reversed_in_the_same_statement_is_identified(connector: Connecto
     assert debit["takes_back"] == credit["statement_line"]
 
 
-def test_additional_statement_data_gets_its_own_id(connector: Connector) -> None:
+def test_supplement_to_a_statement_gets_its_own_statement_id(connector: Connector) -> None:
     entries = [iso.Entry("1.00", text=["a"]), iso.Entry("2.00", text=["b"])]
     connector.receive("1.xml", iso.statement(entries[:1], "0.00", "1.00"))
     connector.receive("2.xml", iso.statement(entries, "0.00", "3.00"))

@@ -1,4 +1,8 @@
-"""After a data loss the connector trusts `kept` only with a proof: its stamp, the copy or the bank's list."""
+"""
+After a data loss, the archive of payment files (`kept`) is trusted only with proof that it is complete.
+
+The proof is its liveness stamp, its copy, or the bank's list of received files.
+"""
 
 import shutil
 from contextlib import suppress
@@ -124,7 +128,7 @@ def row(file, end_to_end_id):
         ("never stamped", DETECTED, False),
     ],
 )
-def test_a_stamp_proves_only_a_period_that_the_connector_has_outlived(site, process, loss, is_proven):
+def test_archive_is_trusted_only_if_the_connector_outlived_the_lost_period(site, process, loss, is_proven):
     site.completeness.stamp(is_last=process == "stops just before its end")
     site.lose(loss, until="now() - interval '1 minute'" if process == "stops after the loss" else "now()")
     if process == "never stamped":
@@ -142,7 +146,7 @@ def test_no_upload_starts_before_the_time_of_the_last_stamp(site):
     assert datetime.now(UTC) > stamped - timedelta(seconds=0.1)
 
 
-def test_a_restored_folder_earns_no_stamp_by_running(site):
+def test_restored_archive_does_not_become_trusted_by_running(site):
     """Neither before a relay has checked the database, nor for a second loss during the recovery."""
     backup = site.back_up()
     written(site.connector, A)
@@ -163,7 +167,7 @@ def test_a_restored_folder_earns_no_stamp_by_running(site):
     assert not site.completeness.allows_uploads()
 
 
-def test_a_folder_that_is_replaced_under_a_running_connector_is_not_trusted(site):
+def test_archive_replaced_under_a_running_connector_is_not_trusted(site):
     backup = site.back_up()
     written(site.connector, A)
     site.completeness.stamp()
@@ -172,7 +176,7 @@ def test_a_folder_that_is_replaced_under_a_running_connector_is_not_trusted(site
     assert not site.completeness.check()
 
 
-def test_a_list_does_not_cover_what_is_lost_after_it(site):
+def test_confirmed_bank_list_does_not_cover_a_later_data_loss(site):
     site.lose(DECLARED)
     site.confirm()
     site.connector.execute("UPDATE forgotten SET forgotten_until = now()")
@@ -181,7 +185,7 @@ def test_a_list_does_not_cover_what_is_lost_after_it(site):
 
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("place", ["before", "decided", "kept", "noted", "started", "uploaded", "submitted"])
-def test_the_banks_list_completes_a_backup_from_any_stage_of_the_file(site, place):
+def test_bank_list_completes_an_archive_backup_from_any_upload_stage(site, place):
     connector = site.connector
     connector.pay(A)
     assert place == "before" or die(connector, f"payments: {place}")
@@ -227,7 +231,7 @@ def test_a_file_that_was_replaced_in_the_lost_period_is_not_sent(site):
     assert site.repeat_and_pay(A) == []
 
 
-def test_a_list_needs_the_payments_of_unknown_files_and_warns_of_omitted_ones(site):
+def test_bank_list_must_itemise_unknown_files_and_warns_of_omitted_files(site):
     sent = written(site.connector, A)
     with pytest.raises(CommandFailed, match="no data loss"):
         site.confirm()
@@ -243,7 +247,7 @@ def test_a_list_needs_the_payments_of_unknown_files_and_warns_of_omitted_ones(si
     "place", ["kept", "noted", "started", "prepared", "uploaded", "released", "submitted"]
 )
 @pytest.mark.parametrize("loss", [ASSUMED, DECLARED], ids=["assumed", "declared"])
-def test_the_copy_has_every_payment_that_may_have_left(site, place, loss):
+def test_archive_copy_has_every_payment_that_may_have_been_sent(site, place, loss):
     connector = site.connector
     older = "c" * 32
     written(connector, older)
@@ -258,7 +262,7 @@ def test_the_copy_has_every_payment_that_may_have_left(site, place, loss):
     assert paid == ([B, older] if place == "started" else [A, B, older])
 
 
-def test_a_backup_of_a_restored_copy_is_no_copy(site):
+def test_backup_of_a_restored_archive_copy_is_not_trusted(site):
     site.start_copying()
     written(site.connector, A)
     site.lose()
@@ -272,7 +276,7 @@ def test_a_backup_of_a_restored_copy_is_no_copy(site):
     assert not site.start()
 
 
-def test_an_older_folder_never_overwrites_the_copy(site):
+def test_older_archive_never_overwrites_the_archive_copy(site):
     connector = site.connector
     site.start_copying()
     connector.pay(A)
@@ -291,7 +295,7 @@ def test_an_older_folder_never_overwrites_the_copy(site):
 
 
 @pytest.mark.parametrize("fails_for", ["true", 'grep -q CstmrCdtTrfInitn "$1"', 'grep -q \'"started\' "$1"'])
-def test_a_failing_copy_delays_the_upload(site, fails_for):
+def test_failing_archive_copy_delays_the_upload(site, fails_for):
     connector = site.connector
     broken = site.folder / "broken"
     broken.touch()
@@ -309,14 +313,14 @@ def test_a_failing_copy_delays_the_upload(site, fails_for):
     assert connector.paid() == [A]
 
 
-def test_a_copy_that_hangs_is_ended(site, monkeypatch):
+def test_hanging_copy_command_times_out(site, monkeypatch):
     monkeypatch.setattr(kept_copy, "_TIMEOUT_SECONDS", 0.2)
     site.start_copying("sleep 60")
     with pytest.raises(OSError, match="took more than"):
         site.connector.write()
 
 
-def test_the_copy_equals_the_folder_and_a_restart_copies_no_history(site, monkeypatch):
+def test_copy_equals_the_archive_and_a_restart_copies_no_old_files(site, monkeypatch):
     connector = site.connector
     log = site.folder / "copied"
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", "secret")
@@ -342,8 +346,11 @@ def test_the_copy_equals_the_folder_and_a_restart_copies_no_history(site, monkey
         assert first not in log.read_text()
 
 
-def test_a_backup_proves_nothing_although_its_stamp_is_from_after_the_last_checkpoint(site, monkeypatch):
-    """The relays were down, or the backup read the stamp long after it had listed the files."""
+def test_archive_backup_is_not_trusted_despite_a_recent_stamp(site, monkeypatch):
+    """
+    The stamp is later than the last checkpoint if the relays were down, or if the backup read it long after
+    listing the files.
+    """
     monkeypatch.setattr(completeness, "_WRITE_SECONDS", 0)
     backup = site.back_up()
     written(site.connector, A)
@@ -360,7 +367,7 @@ def give_up_missing_files(site):
 
 
 @pytest.mark.parametrize("then", ["survives", "restarts", "restores the copy"])
-def test_a_folder_that_lacks_files_proves_no_period_before_they_were_given_up(site, then):
+def test_archive_with_abandoned_missing_files_is_untrusted_for_earlier_losses(site, then):
     backup = site.back_up()
     file = written(site.connector, A)
     site.restore(backup)
@@ -375,7 +382,7 @@ def test_a_folder_that_lacks_files_proves_no_period_before_they_were_given_up(si
     assert site.repeat_and_pay(A) == [A]
 
 
-def test_a_copy_that_lacks_a_file_of_the_journal_is_no_proof(site):
+def test_archive_copy_that_lacks_a_journalled_file_is_not_trusted(site):
     site.start_copying()
     site.connector.write()
     site.start(copy_command=None)
@@ -387,7 +394,7 @@ def test_a_copy_that_lacks_a_file_of_the_journal_is_no_proof(site):
     assert not site.start()
 
 
-def test_a_rolled_back_copy_without_its_marker_is_in_doubt_in_every_restore(site):
+def test_rolled_back_archive_copy_without_its_marker_is_never_trusted(site):
     site.start_copying()
     written(site.connector, A)
     snapshot = shutil.copytree(site.copy, site.folder / "snapshot")
@@ -404,7 +411,7 @@ def test_a_rolled_back_copy_without_its_marker_is_in_doubt_in_every_restore(site
     assert site.repeat_and_pay(A, B) == [A, B]
 
 
-def test_a_partly_restored_copy_is_no_proof(site):
+def test_partly_restored_archive_copy_is_not_trusted(site):
     site.start_copying()
     written(site.connector, A)
     file = written(site.connector, B)
@@ -418,7 +425,7 @@ def test_a_partly_restored_copy_is_no_proof(site):
 
 
 @pytest.mark.parametrize("old_copy", ["deleted", "left"])
-def test_a_command_that_was_removed_for_a_while_copies_everything_again(site, old_copy):
+def test_re_enabled_copy_command_must_copy_the_whole_archive_again(site, old_copy):
     connector = site.connector
     broken = site.folder / "broken"
     script = f'if [ -e "{broken}" ] && grep -q CstmrCdtTrfInitn "$1"; then exit 3; fi'
@@ -459,7 +466,7 @@ def test_a_second_list_adds_a_payment_that_the_first_omitted(site, repeated_firs
     assert connector.state(A) == connector.state(B) == ("settled", None)
 
 
-def test_a_payment_that_is_listed_under_the_wrong_file_is_not_sent_again(site):
+def test_payment_listed_under_the_wrong_file_is_not_sent_again(site):
     first = written(site.connector, A)
     backup = site.back_up()
     written(site.connector, B)
@@ -472,14 +479,14 @@ def test_a_payment_that_is_listed_under_the_wrong_file_is_not_sent_again(site):
 
 
 @pytest.mark.parametrize("payment", ["10.00,USD,12345678", "1000,JPY,A-1"])
-def test_the_connector_can_store_whatever_a_list_may_have(site, payment):
+def test_bank_list_may_have_any_currency_and_account_format(site, payment):
     site.lose(DECLARED)
     site.confirm(f"HFNR6JLFHCQEWMJW,{A},{payment}")
     assert site.start()
     assert site.connector.state(A) == ("pending", None)
 
 
-def test_an_account_that_the_profile_cannot_pay_is_compared_too(site):
+def test_repeated_payment_to_another_unpayable_account_is_a_conflict(site):
     written(site.connector, A)
     site.lose()
     assert site.completeness.check()
@@ -488,7 +495,7 @@ def test_an_account_that_the_profile_cannot_pay_is_compared_too(site):
         site.connector.pay(A, type="bank_account", **plain)
 
 
-def test_a_refund_is_not_taken_for_a_recalled_one_while_its_payers_statement_waits(site):
+def test_refund_with_an_archived_id_stays_in_doubt_without_its_payer(site):
     written(site.connector, A)
     site.lose(ASSUMED)
     assert not site.start()
@@ -497,7 +504,7 @@ def test_a_refund_is_not_taken_for_a_recalled_one_while_its_payers_statement_wai
     assert site.connector.query("SELECT payee_check FROM connector.transfers") == ["due"]
 
 
-def test_a_replaced_file_is_not_sent_after_the_database_is_restored_once_more(site):
+def test_replaced_file_is_not_sent_after_a_second_restore(site):
     connector = site.connector
     connector.pay(A)
     connector.pay(B)

@@ -1,4 +1,4 @@
-"""A payer's text in MT940 is no entry, and files that release 0.11 read keep their lines."""
+"""A payer's text in MT940 cannot inject an entry, and files that release 0.11 read keep their lines."""
 
 import json
 from pathlib import Path
@@ -101,7 +101,7 @@ def test_a_statement_twice_in_one_file_is_not_refused(bank):
     assert bank.booked() == [(2500, "ACME-100002")]
 
 
-def test_another_difference_is_only_a_warning(bank):
+def test_balance_mismatch_without_a_suspect_entry_is_only_a_warning(bank):
     summary = bank.send(mt940("0", "26", CREDIT, ":86:ACME-100002"))
     assert "warning: statement 7 does not add up" in summary
     assert bank.booked() == [(2500, "ACME-100002")]
@@ -113,7 +113,7 @@ def test_camt_that_would_add_up_without_an_entry_is_only_a_warning(bank):
     assert "warning: statement S-1 does not add up" in summary
 
 
-def test_the_remedy_of_the_refusal_books_the_real_amount(bank):
+def test_refused_file_books_the_real_amount_once_corrected(bank):
     assert "put a space before its :61:" in bank.send(FILES["imitated.sta"])
     path = bank.profile.folders.refused / "0.dat"
     path.write_bytes(path.read_bytes().replace(b":61:261218C900", b" :61:261218C900"))
@@ -134,7 +134,7 @@ def test_files_of_release_0_11_give_the_same_lines_after_a_restore(bank, lines_o
     assert refused(bank) == []
 
 
-def test_files_read_before_the_upgrade_is_final_give_the_lines_of_release_0_11(bank, lines_of_0_11):
+def test_files_read_before_finalization_are_parsed_as_in_release_0_11(bank, lines_of_0_11):
     bank.forget_everything()
     for name in FILES:
         (bank.profile.folders.done / name).unlink()

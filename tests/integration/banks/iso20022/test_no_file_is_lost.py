@@ -32,7 +32,7 @@ def reopened(connector: Connector, **changed: object) -> Profile:
     return connector.profile
 
 
-def test_a_file_that_comes_while_one_of_its_name_is_read_is_read_next(
+def test_file_that_overwrites_one_being_read_is_read_next(
     connector: Connector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def overwrite(place: str) -> None:
@@ -48,7 +48,7 @@ def test_a_file_that_comes_while_one_of_its_name_is_read_is_read_next(
 
 
 @pytest.mark.parametrize("waits", [True, False], ids=["before it recalls", "after it recalls"])
-def test_files_reread_after_a_journal_restore_replace_no_new_file(
+def test_files_reread_after_a_journal_restore_overwrite_no_new_file(
     connector: Connector,
     waits: bool,  # noqa: FBT001 - a parameter of the test
 ) -> None:
@@ -63,7 +63,7 @@ def test_files_reread_after_a_journal_restore_replace_no_new_file(
     assert amounts(connector) == [100, 200]
 
 
-def test_a_refused_file_that_is_tried_again_replaces_no_new_file(connector: Connector) -> None:
+def test_retried_refused_file_overwrites_no_new_file(connector: Connector) -> None:
     foreign = statement(1).replace(iso.OURS.encode(), iso.BUYERS.encode())
     connector.receive("statement.xml", foreign)
     connector.execute("UPDATE connector.received_files SET state = 'retry'")
@@ -73,9 +73,10 @@ def test_a_refused_file_that_is_tried_again_replaces_no_new_file(connector: Conn
     assert (connector.profile.folders.refused / "statement.xml").read_bytes() == foreign
 
 
-def test_files_of_one_name_in_an_archive_are_two_and_a_damaged_one_holds_up_nothing(
+def test_zip_members_with_one_name_are_both_read(
     connector: Connector,
 ) -> None:
+    """A damaged archive before them blocks neither."""
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
         for number in (1, 2):
@@ -88,10 +89,10 @@ def test_files_of_one_name_in_an_archive_are_two_and_a_damaged_one_holds_up_noth
     assert "member statement.xml" in (connector.profile.folders.refused / "0.zip.reason.txt").read_text()
 
 
-def test_a_file_that_nobody_foresaw_is_refused_and_those_behind_it_are_read(
+def test_unexpected_parser_error_refuses_only_that_file(
     connector: Connector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A connector that ends at one file ends again when it is started again, and then nothing is paid."""
+    """A connector that crashed on a file would crash again at each restart, and nothing would be paid."""
 
     def fail(*_: object, **__: object) -> None:
         raise OverflowError
@@ -107,7 +108,7 @@ def test_a_file_that_nobody_foresaw_is_refused_and_those_behind_it_are_read(
 def test_payment_uses_the_profiles_current_file_name(
     connector: Connector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A bank refuses a name, somebody corrects the profile: what was prepared before must not stay there."""
+    """The bank refuses a file name and the profile is corrected: the prepared file must get the new name."""
 
     def fail(place: str) -> None:
         if place == "payments: uploaded":
@@ -126,10 +127,10 @@ def test_payment_uses_the_profiles_current_file_name(
     assert connector.out()[0].name.startswith("PAY.HF")
 
 
-def test_a_restored_journal_knows_its_payments_before_it_reads_what_became_of_them(
+def test_restored_journal_reloads_its_payments_before_reading_statements(
     connector: Connector,
 ) -> None:
-    """Else a debit that was told as our payments is told once more, as one that nobody can explain."""
+    """Otherwise a debit that was published as our payments would be published again as unexplained."""
     for name in ("w-1", "w-2"):
         connector.pay(name)
     connector.write()

@@ -1,4 +1,4 @@
-"""After each failure of an ordinary year, a running connector pays once and needs no operator."""
+"""After each common failure, a running connector pays once and needs no operator."""
 
 import re
 import signal
@@ -25,7 +25,7 @@ __all__ = ["environment", "running"]
 
 
 @pytest.mark.release
-def test_four_dropped_connections_and_a_refused_login_cost_minutes(running, server, monkeypatch):
+def test_dropped_connections_and_a_refused_login_delay_payment_by_minutes(running, server, monkeypatch):
     for name in ("HOLDFAST_BANK_URL", "HOLDFAST_DATABASE_URL"):
         monkeypatch.setenv(name, running.environment[name])
     server.mishaps = [*["drop"] * 4, "refuse"]
@@ -47,7 +47,7 @@ def test_four_dropped_connections_and_a_refused_login_cost_minutes(running, serv
 
 
 @pytest.mark.release
-def test_after_a_reboot_it_waits_for_the_database_its_old_session_and_the_folder(running, connector):
+def test_connector_waits_for_the_database_and_stale_locks_after_a_reboot(running, connector):
     lingering = ConnectorLock(connector.engine, "haus")
     lingering.hold()
     with closing(FrozenLink(running.environment["HOLDFAST_DATABASE_URL"], is_up=False)) as link:
@@ -65,7 +65,7 @@ def test_after_a_reboot_it_waits_for_the_database_its_old_session_and_the_folder
         lingering.hold()
 
 
-def test_it_outlasts_a_database_error_while_publishing(running, connector):
+def test_connector_survives_a_database_error_while_publishing(running, connector):
     connector.execute("ALTER TABLE connector.lines RENAME TO away")
     try:
         running.start(until='"what": "publishing"')
@@ -77,7 +77,7 @@ def test_it_outlasts_a_database_error_while_publishing(running, connector):
 
 @pytest.mark.release
 @pytest.mark.parametrize("event", ["SIGTERM", "lost lock"])
-def test_an_upload_is_finished_and_no_other_is_started(running, connector, server, event):
+def test_stopping_connector_finishes_its_upload_and_starts_no_other(running, connector, server, event):
     opened = threading.Event()
     may_go_on = threading.Event()
     server.on_open = lambda _path: opened.set() or may_go_on.wait(START_SECONDS)
@@ -114,7 +114,7 @@ def test_an_upload_is_finished_and_no_other_is_started(running, connector, serve
 
 
 @pytest.mark.parametrize("denied", ["", "stat,lstat,fstat"])
-def test_with_openssh_and_a_key_with_a_passphrase(running, tmp_path, denied):
+def test_connector_pays_through_openssh_with_a_passphrase_protected_key(running, tmp_path, denied):
     key = asyncssh.generate_private_key("ssh-ed25519")
     key.write_private_key(tmp_path / "sftp.key", passphrase=" größer ", rounds=1, ignore_few_rounds=True)
     with openssh(tmp_path / "sftp.key", key.export_public_key().decode(), denied=denied) as (folder, without):

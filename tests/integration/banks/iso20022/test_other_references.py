@@ -1,4 +1,4 @@
-"""A reference in any field or reading funds its order, if it names only one; earlier files stay as read."""
+"""A reference in any field funds its order if it matches only that order. Earlier files keep their lines."""
 
 from itertools import count
 
@@ -40,7 +40,7 @@ def pay(bank, harness):
     return pay
 
 
-def test_each_field_and_reading_funds_its_order_once(shop, pay):
+def test_reference_in_any_field_or_spelling_funds_its_order_once(shop, pay):
     references = [*(new_reference() for _ in range(4)), RF, "ACME-100777"]
     orders = [shop.order(bank_reference=reference) for reference in references]
     details = [
@@ -68,7 +68,7 @@ def test_each_field_and_reading_funds_its_order_once(shop, pay):
     ("references", "text"),
     [(("RF10ACME1008", "RF10ACME10082"), "RF10ACME1008 2 chairs"), (("RF340042", "RF3442"), "RF3400000042")],
 )
-def test_two_named_orders_get_nothing_even_if_one_is_paid(shop, pay, references, text):
+def test_credit_matching_two_orders_funds_neither_even_if_one_is_paid(shop, pay, references, text):
     orders = [shop.order(bank_reference=reference) for reference in references]
     pay(tx(text=text))
     assert shop.credited(*orders) == [0, 0]
@@ -77,7 +77,8 @@ def test_two_named_orders_get_nothing_even_if_one_is_paid(shop, pay, references,
         assert shop.credited(*orders) == [10_000, 0]
 
 
-def test_another_amount_another_shops_account_or_a_quoted_order_prevents_it(shop, harness):
+def test_alternative_reference_funds_no_order_if_the_credit_conflicts(shop, harness):
+    """The conflict is another amount, another shop's account, another kind, or another quoted order."""
     account = fresh("account")
     harness.a_shop(account=account)
     order = shop.order(bank_reference=new_reference())
@@ -113,7 +114,7 @@ def test_a_queued_order_is_awaited_because_it_may_be_named_too(shop, harness, pa
     assert shop.credited(*orders) == [0, 0]
 
 
-def test_only_a_credit_booked_by_the_deadline_funds(shop, harness):
+def test_only_a_credit_booked_by_the_payment_deadline_funds_its_order(shop, harness):
     harness.execute("UPDATE shops SET unpaid_days = 3 WHERE shop_id = :shop", shop=shop.id)
     timely, late = (shop.order(bank_reference=new_reference()) for _ in range(2))
     shop.entry(10_000, other_references=[timely["bank_reference"]])

@@ -47,7 +47,7 @@ def written(page):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("scenario", Scenario)
-def test_a_history_cut_into_any_files_is_booked_once_or_held_with_a_warning(bank, scenario):
+def test_entries_in_overlapping_files_are_booked_once_or_reported_as_ambiguous(bank, scenario):
     for seed in range(6):
         start_again(bank)
         files = cut(seed, scenario)
@@ -77,14 +77,14 @@ def test_other_page_breaks_book_nothing_twice_and_leave_the_day_continuous(bank,
     assert sum(closing - opening for opening, closing in bank.closed()) == 6500
 
 
-def test_an_equal_credit_after_a_sweep_is_a_second_credit(bank):
+def test_equal_credit_after_a_zero_sum_statement_is_booked_as_new(bank):
     bank.send(mt940("100", "100", *credit(25, A), *SWEEP), mt940("100", "125", *credit(25, A), number="8"))
     assert bank.booked().count((2500, A)) == 2
     assert bank.closed() == [(10000, 10000), (10000, 12500)]
 
 
 @pytest.mark.parametrize("proof", ["the statement between", "the whole day"])
-def test_an_equal_credit_after_a_gap_waits_for_proof(bank, proof):
+def test_equal_credit_after_a_statement_gap_waits_until_the_gap_closes(bank, proof):
     bank.send(mt940("0", "25", *credit(25, A), number="1"))
     assert "may be repeats" in bank.send(mt940("65", "95", *credit(25, A), *credit(5, B), number="3"))
     assert bank.booked() == [(2500, A), (500, B)]
@@ -102,7 +102,7 @@ def test_an_equal_credit_after_a_gap_waits_for_proof(bank, proof):
     assert bank.emitted() == lines, "after a restore"
 
 
-def test_a_waiting_entry_whose_file_is_gone_is_named(bank):
+def test_deleted_file_with_unbooked_entries_is_reported(bank):
     bank.send(mt940("0", "25", *credit(25, A), number="1"), mt940("65", "90", *credit(25, A), number="3"))
     (bank.profile.folders.done / "1.dat").unlink()
     assert "1.dat has entries that are not booked yet" in bank.send(
@@ -110,7 +110,7 @@ def test_a_waiting_entry_whose_file_is_gone_is_named(bank):
     )
 
 
-def test_a_waiting_page_gains_its_entry_when_the_page_before_arrives(bank):
+def test_ambiguous_entry_is_booked_when_the_previous_page_arrives(bank):
     bank.send(page(0, 25, 1, "FM", *credit(25, A)), page(65, 95, 3, "MF", *credit(25, A), *credit(5, B)))
     assert "warning" not in bank.send(page(25, 65, 2, "MM", *credit(40, B)))
     assert bank.closed() == [(0, 2500), (2500, 6500), (6500, 9500)]

@@ -224,7 +224,7 @@ def test_a_refused_file_is_booked_once_the_profile_has_its_key(connector, pgp, c
     assert refusals(connector) == {}
 
 
-def test_a_verified_file_that_was_refused_for_its_content_is_retried_as_it_is(connector, pgp, configure):
+def test_verified_file_refused_for_its_content_can_be_retried(connector, pgp, configure):
     configure()
     connector.receive("1.xml.pgp", pgp.write(STATEMENT.replace(iso.OURS.encode(), iso.BUYERS.encode(), 1)))
     assert "not in the profile" in refusals(connector)["1.xml"]

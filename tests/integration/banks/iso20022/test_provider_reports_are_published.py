@@ -61,7 +61,7 @@ def test_each_line_is_published_once_after_a_crash(connector, monkeypatch, place
     assert [path.name for path in connector.profile.folders.done.iterdir()] == ["report.csv"]
 
 
-def test_a_report_that_a_restore_lost_is_published_again_under_the_same_ids(connector):
+def test_report_lost_in_a_restore_is_republished_with_the_same_ids(connector):
     connector.receive("cards_1.csv", STRIPE.encode())
     connector.receive("other.csv", GENERIC.encode())
     before = {event.id: event.data for event in publish(connector)}
@@ -78,7 +78,7 @@ def test_reports_wait_while_workers_of_an_earlier_release_may_run(connector):
     assert len(publish(connector)) == 1
 
 
-def test_only_parts_with_a_new_kind_of_line_wait_for_the_previous_release_to_stop(connector):
+def test_only_settlements_with_a_new_line_kind_wait_for_finalization(connector):
     with unfinalized(connector.engine, "0077"):
         connector.receive("report.csv", (GENERIC + "cards,s-2,x,refund_reversal,p,5.00,0,5.00,EUR").encode())
         assert [event.data["settlement_id"] for event in publish(connector)] == ["s-1"]

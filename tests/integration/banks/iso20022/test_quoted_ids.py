@@ -1,4 +1,4 @@
-"""Payouts settle and return however a bank quotes our ids, and never on a payee's word."""
+"""Payouts settle and return however a bank quotes our ids, but never because of a payee's text alone."""
 
 import re
 
@@ -88,14 +88,14 @@ def test_a_debit_of_the_total_settles_the_file_that_its_text_names(bank, file_id
         ("RD0,50NCHGNONREF", f"/EREF/{ONE}/REMI/fee waived", "other", "pending"),
     ],
 )
-def test_an_id_in_the_text_counts_only_with_the_right_amount_or_the_banks_mark(
+def test_id_in_free_text_needs_the_right_amount_or_return_indicator(
     bank, file_id, *, movement, narrative, kind, state
 ):
     assert send(bank, movement, narrative.replace("FILE", file_id)) == [kind]
     assert states(bank) == (state, "pending")
 
 
-def test_camt_entries_are_searched_too(bank, file_id):
+def test_camt_entry_text_is_searched_for_our_ids(bank, file_id):
     bank.configure()
     debits = (
         entry("-25.00", more=tag("AddtlNtryInf", ONE.upper())),
@@ -107,7 +107,7 @@ def test_camt_entries_are_searched_too(bank, file_id):
     assert states(bank) == ("returned", "settled")
 
 
-def test_a_status_report_names_our_ids_in_any_case(bank, file_id):
+def test_status_report_ids_are_matched_case_insensitively(bank, file_id):
     bank.send(iso.status_report(file_id.lower(), "PART", payments=[(ONE.upper(), "RJCT")]))
     assert states(bank) == ("rejected", "pending")
     assert bank.query("SELECT bank_status FROM connector.transfers WHERE state = 'pending'") == ["ACCP"]

@@ -1,4 +1,4 @@
-"""The connector's retention books nothing twice, pays nothing twice, and spares who can be refunded."""
+"""The connector's retention causes no duplicate booking or payment, and keeps payers who can be refunded."""
 
 import threading
 from datetime import UTC, datetime, timedelta
@@ -84,7 +84,7 @@ def test_blanked_entries_are_recognised_in_any_later_file(bank):
     assert left(bank) == (0, 0, 0)
 
 
-def test_the_files_of_an_earlier_release_are_counted_before_they_are_deleted(bank, released):
+def test_earlier_releases_files_are_indexed_for_duplicates_before_deletion(bank, released):
     bank.keep_for_30_days(fresh("bank"))
     retain(bank)
     assert left(bank) == (0, 0, 0)
@@ -96,7 +96,7 @@ def test_the_files_of_an_earlier_release_are_counted_before_they_are_deleted(ban
     assert bank.booked()[len(released) :] == [(2500, A)]
 
 
-def test_a_file_of_an_earlier_release_stays_if_it_cannot_be_counted(bank, released):
+def test_earlier_releases_file_is_kept_if_it_cannot_be_indexed(bank, released):
     bank.keep_for_30_days(fresh("bank"))
     (bank.profile.folders.done / "equal.sta").write_bytes(FILES["equal.sta"][:40])
     retain(bank)
@@ -217,7 +217,7 @@ class Payments:
         return {name for name, line in self.lines.items() if line in payers}
 
 
-def test_a_payer_stays_for_as_long_as_money_can_go_back(bank, make_harness):
+def test_payer_data_is_retained_while_a_refund_is_possible(bank, make_harness):
     payments = Payments(bank, make_harness)
     payments.release(*payments.paid_order("released"))
     payments.release(*payments.paid_order("refundable", refund_days=200))

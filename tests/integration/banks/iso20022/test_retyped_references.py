@@ -1,4 +1,4 @@
-"""Reading references better changes no entry that is already booked."""
+"""Improved reference matching changes no entry that is already booked."""
 
 from banks.iso20022.formats.references import ReferenceFinder
 from banks.iso20022.statements import decisions
@@ -9,7 +9,7 @@ CREDIT = ":61:2612181218C25,00NTRFNONREF"
 FILE = mt940("0", "50", CREDIT, ":86:ACME 100001", CREDIT, ":86:166?20SVWZ+ACME-100002?2122.12.2026")
 
 
-def test_files_of_release_0_4_book_nothing_again_and_give_the_same_lines_after_a_restore(bank, monkeypatch):
+def test_release_0_4_files_keep_their_lines_when_resent_or_restored(bank, monkeypatch):
     with monkeypatch.context() as released, unfinalized(bank.engine, "0090"):
         released.setattr(
             decisions, "ReferenceFinder", lambda given, **_: ReferenceFinder(given, is_exact=True)
@@ -30,7 +30,7 @@ def test_files_of_release_0_4_book_nothing_again_and_give_the_same_lines_after_a
     assert bank.booked()[2:] == [(2500, "ACME-100003")]
 
 
-def test_an_existing_profile_keeps_the_spelling_that_an_order_may_be_registered_with(bank):
+def test_existing_profile_keeps_the_payers_spelling_of_a_reference(bank):
     bank.configure('book_by = "mt940"')
     bank.send(FILE)
     assert bank.booked() == [(2500, "ACME 100001"), (2500, "ACME-100002")]

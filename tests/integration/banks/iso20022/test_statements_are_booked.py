@@ -55,14 +55,14 @@ def test_two_statements_with_one_entry_reference_are_two_credits(bank, second, s
 @pytest.mark.parametrize("text", ["", "two orders"])
 def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
     both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
-    for words in (text, "two orders"):
-        booked = entry("25.00", tx("25.00", words, more=both), more=NTRY_REF)
+    for remittance in (text, "two orders"):
+        booked = entry("25.00", tx("25.00", remittance, more=both), more=NTRY_REF)
         bank.send(statement("0", "25", booked, id_=f"S-{len(bank.emitted())}"))
     [line] = bank.emitted()
     assert (line["bank_reference"], line["text"]) == ("", f"{text} | also quoted: {B}, {C}")
 
 
-def test_such_a_credit_keeps_its_text_while_the_upgrade_can_be_rolled_back(bank):
+def test_credit_with_two_references_keeps_its_text_before_finalization(bank):
     both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
     booked = entry("25.00", tx("25.00", "two orders", more=both), more=NTRY_REF)
     with unfinalized(bank.engine, "0115"):
@@ -71,7 +71,7 @@ def test_such_a_credit_keeps_its_text_while_the_upgrade_can_be_rolled_back(bank)
     assert [line["text"] for line in bank.emitted()] == ["two orders"]
 
 
-def test_notifications_with_one_entry_reference_are_told_apart_by_content(bank):
+def test_notifications_with_one_entry_reference_are_distinguished_by_content(bank):
     bank.configure('book_by = "camt.054"')
     structured = [tx("25.00", more=tag("RmtInf/Strd/CdtrRefInf/Ref", reference)) for reference in (B, C)]
     details = [tx("25.00", A), tx("25.00", A, payer=OTHER_BUYER), *structured, tx("25.00", A)]
@@ -92,7 +92,7 @@ def test_notifications_with_one_entry_reference_are_told_apart_by_content(bank):
         (entry("5.00", tx("5.00", id_="T-1")), entry("5.00", tx("5.00", A, id_="T-1"), reference="R-1")),
     ],
 )
-def test_a_bank_id_with_more_detail_is_the_same_entry(bank, less, more, step):
+def test_entry_repeated_with_its_bank_id_and_more_detail_is_booked_once(bank, less, more, step):
     first, second = (less, more)[::step]
     bank.send(statement("0", "5", first), statement("0", "5", second), statement("0", "5", second, id_="S-2"))
     assert len(bank.booked()) == 1
@@ -106,7 +106,7 @@ def test_one_servicer_reference_with_two_transaction_ids_is_two_entries(bank):
     assert len(bank.booked()) == 2
 
 
-def test_an_entry_repeated_in_the_next_statement_is_named(bank):
+def test_entry_repeated_in_the_next_statement_is_skipped_and_reported(bank):
     repeated = entry("5.00", reference="R-1")
     sentence = bank.send(statement("0", "5", repeated), statement("5", "10", repeated, id_="S-2"))
     assert "1 entries were not booked, because an adjoining statement" in sentence
@@ -137,7 +137,7 @@ def test_files_that_release_0_2_booked_book_nothing_again(bank, released):
     assert len(bank.closed()) == len(FILES)
 
 
-def test_entries_of_release_0_2_are_recognised_with_more_detail_and_new_ones_are_booked(bank, released):
+def test_release_0_2_entries_repeated_with_more_detail_are_not_rebooked(bank, released):
     detailed = entry("10.00", tx("10.00", B, id_="T-9"), reference="R-bare")
     other_payer = entry("10.00", tx("10.00", C, payer=OTHER_BUYER), more=NTRY_REF)
     bank.send(statement("0", "20", detailed, other_payer, id_="again"))
@@ -191,14 +191,14 @@ def test_a_statement_closes_with_its_last_missing_page(bank, pages, order):
     assert bank.breaks() == []
 
 
-def test_whole_statements_on_the_pages_of_one_message_close(bank):
+def test_complete_statements_in_a_paged_message_are_each_closed(bank):
     bank.configure(accounts=DOLLARS)
     dollars = block("0", "0", id_="S-2", currency="USD")
     bank.send(camt053(block("0", "10", entry("10.00")), page=1), camt053(dollars, page=2, is_last=True))
     assert bank.closed() == [(0, 1000), (0, 0)]
 
 
-def test_pages_close_a_day_that_is_booked_from_notifications(bank):
+def test_paged_statement_closes_a_day_booked_from_notifications(bank):
     bank.configure('book_by = "camt.054"')
     first = entry("10.00", reference="R-1")
     second = entry("20.00", reference="R-2")
@@ -213,8 +213,8 @@ PARTS = (tx("10.00", A), tx("20.00", B, payer=OTHER_BUYER))
 NAMES_N1 = tag("AddtlInfInd/MsgId", "N-1")
 
 
-def standing(bank):
-    """Return the credits that no debit takes back."""
+def unreversed_credits(bank):
+    """Return the credits that no debit reverses."""
     lines = bank.emitted()
     offset = {line["takes_back"] for line in lines if "takes_back" in line}
     return {
@@ -252,7 +252,7 @@ def test_a_batch_has_the_same_parts_whichever_file_comes_first(bank, batch, noti
         for path in bank.profile.folders.done.iterdir():
             path.unlink()
         bank.send(*files, *(content + b"\n" for content in files))
-        results.append(standing(bank))
+        results.append(unreversed_credits(bank))
         assert sorted(results[-1].values()) == [(500, C), (1000, A), (2000, B)]
         assert bank.closed()[-1][1] == 3500
         assert bank.breaks() == []
@@ -272,20 +272,20 @@ def test_a_batch_has_the_same_parts_whichever_file_comes_first(bank, batch, noti
         entry("30.00", size(2), PARTS[0], reference="R-1"),
     ],
 )
-def test_a_notification_that_does_not_explain_the_batch_leaves_it_whole(bank, other):
+def test_notification_that_does_not_match_a_batch_does_not_split_it(bank, other):
     sentence = bank.send(statement("0", "30", entry("30.00", size(2), reference="R-1")))
     assert "batches with missing transactions: 1" in sentence
     bank.send(camt054(other))
     assert bank.booked() == [(3000, "")]
 
 
-def test_a_breakdown_splits_one_batch_only(bank):
+def test_batch_breakdown_splits_only_one_batch(bank):
     batches = [entry("30.00", reference=reference, more=NAMES_N1) for reference in ("R-1", "R-2")]
     bank.send(camt054(entry("30.00", *PARTS)), statement("0", "60", *batches))
     assert bank.booked() == [(1000, A), (2000, B), (3000, "")]
 
 
-def test_a_waiting_breakdown_is_encrypted_follows_the_key_and_expires(bank):
+def test_stored_batch_breakdown_is_encrypted_reencrypted_and_expires(bank):
     bank.send(camt054(entry("30.00", *PARTS, reference="R-1"), entry("1.00", tx("1.00", C))))
     assert all(
         BUYERS.encode() not in stored for stored in bank.query("SELECT entry FROM connector.breakdowns")
@@ -302,8 +302,11 @@ def test_a_waiting_breakdown_is_encrypted_follows_the_key_and_expires(bank):
 
 
 @pytest.mark.parametrize("is_read", [True, False], ids=["read", "still waiting"])
-def test_after_a_restore_a_late_breakdown_offsets_its_batch_whatever_the_files_times(bank, is_read):
-    """Holdfast may have the batch and not its split; the parts alone would book the money twice."""
+def test_late_breakdown_still_reverses_its_batch_after_a_restore(bank, is_read):
+    """
+    Holdfast may have the batch and not its split; the parts alone would book the money twice.
+    The files' modification times must not change that.
+    """
     day = statement("0", "30", entry("30.00", size(2), reference="R-1"))
     bank.receive("day.xml", day)
     [batch] = bank.emitted()
@@ -324,7 +327,7 @@ def test_after_a_restore_a_late_breakdown_offsets_its_batch_whatever_the_files_t
     [entry("-30.00", more=NAMES_N1), entry("-30.00", size(2), reference="R-1")],
     ids=["by message", "by reference"],
 )
-def test_a_debit_that_is_split_while_it_is_published_is_published_again(bank, batch):
+def test_debit_split_during_publishing_is_republished(bank, batch):
     bank.send(statement("30", "0", batch))
     feed = JournalFeed(bank.engine)
     on_its_way = feed.wait(threading.Event(), 100, 0)
@@ -383,7 +386,7 @@ def test_one_iban_has_an_account_for_each_currency(bank):
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_an_oddity_is_named_and_the_rest_is_booked(bank, content, warning):
+def test_statement_with_an_anomaly_is_booked_with_a_warning(bank, content, warning):
     assert warning in bank.send(content)
     assert bank.booked() == [(1000, "")]
 

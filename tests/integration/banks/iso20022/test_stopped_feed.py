@@ -12,7 +12,7 @@ from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.shops.bank_accounts.commands import AddBankAccount
 
 
-def test_a_long_silence_or_an_unconfirmed_payment_is_a_to_do_item(bank, harness):
+def test_silent_statement_feed_or_unconfirmed_payment_creates_a_to_do(bank, harness):
     bank.configure("every_business_day = false")
     bank.run_round()
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus')")

@@ -1,4 +1,8 @@
-"""An operator who banks by hand gets each payment in at most one file, whatever crashes or is restored."""
+"""
+With manual banking, each payment is in at most one downloaded file, despite crashes and restores.
+
+A take is an operator's download of the waiting payments, for upload to online banking.
+"""
 
 import json
 import shutil
@@ -94,7 +98,7 @@ def pause(connector):
     connector.execute("INSERT INTO payout_pauses (shop_id, paused_by, reason) VALUES ('*', 'sam', 'fraud')")
 
 
-def test_nothing_is_written_until_an_operator_asks(connector):
+def test_no_payment_file_is_written_until_an_operator_requests_one(connector):
     switch(connector, by_hand=True, at_most=1)
     connector.pay("w-1")
     connector.writer.write_due(datetime.now(UTC) + timedelta(days=9))
@@ -102,7 +106,7 @@ def test_nothing_is_written_until_an_operator_asks(connector):
     assert connector.query("SELECT message_id FROM connector.payment_files") == []
 
 
-def test_a_take_gets_all_waiting_payments_in_files_of_at_most(connector, harness):
+def test_download_splits_waiting_payments_by_the_limit_per_file(connector, harness):
     switch(connector, by_hand=True, at_most=2)
     names = [f"w-{number}" for number in range(5)]
     for name in names:
@@ -116,7 +120,7 @@ def test_a_take_gets_all_waiting_payments_in_files_of_at_most(connector, harness
         assert file.name == f"{file.taken.file}.xml"
 
 
-def test_kept_and_the_action_log_name_the_operator_of_a_taken_file(connector, harness):
+def test_archive_and_action_log_record_who_downloaded_a_file(connector, harness):
     connector.pay("w-1", 4_000)
     [download] = take(harness, connector, "ben")
     file = download.taken.file
@@ -128,7 +132,7 @@ def test_kept_and_the_action_log_name_the_operator_of_a_taken_file(connector, ha
     assert shown(connector, file)["state"] == "taken"
 
 
-def test_of_two_operators_who_ask_at_once_only_one_gets_the_payments(connector, harness):
+def test_only_one_of_two_concurrent_downloads_gets_the_payments(connector, harness):
     connector.pay("w-1")
     connector.pay("w-2")
     with ThreadPoolExecutor(2) as threads:
@@ -139,7 +143,9 @@ def test_of_two_operators_who_ask_at_once_only_one_gets_the_payments(connector, 
     assert sorted(payments_in(downloads(harness, sent)) for sent in takes) == [[], ["w-1", "w-2"]]
 
 
-def test_no_account_of_a_taken_file_is_stored_or_logged_in_plain_text(connector, harness, capsys, caplog):
+def test_downloaded_files_accounts_are_never_stored_or_logged_in_plaintext(
+    connector, harness, capsys, caplog
+):
     connector.pay("w-1")
     [download] = take(harness, connector)
     ask(harness, "ben", ShowPayees(file=download.taken.file))
@@ -152,7 +158,7 @@ def test_no_account_of_a_taken_file_is_stored_or_logged_in_plain_text(connector,
 
 
 @pytest.mark.parametrize(("stop", "message"), [(pause, "payouts are paused"), (lose_data, "lost data")])
-def test_a_take_is_refused_during_a_pause_or_a_data_loss(connector, harness, stop, message):
+def test_download_is_refused_during_a_pause_or_a_data_loss(connector, harness, stop, message):
     connector.pay("w-1")
     stop(connector)
     with pytest.raises(CommandFailed, match=message):
@@ -160,7 +166,7 @@ def test_a_take_is_refused_during_a_pause_or_a_data_loss(connector, harness, sto
 
 
 @pytest.mark.parametrize("stop", [pause, lose_data])
-def test_a_request_from_before_a_stop_gets_nothing_even_after_the_stop(connector, harness, stop):
+def test_download_request_from_before_a_payout_stop_never_gets_a_file(connector, harness, stop):
     connector.pay("w-1")
     sent = ask(harness)
     stop(connector)
@@ -171,7 +177,7 @@ def test_a_request_from_before_a_stop_gets_nothing_even_after_the_stop(connector
     assert connector.kept.names() == set()
 
 
-def test_a_take_is_refused_without_the_profile_key(connector, harness):
+def test_download_is_refused_unless_the_profile_sets_by_hand(connector, harness):
     switch(connector, by_hand=False)
     connector.pay("w-1")
     with pytest.raises(CommandFailed, match=r"does not set `bank\.by_hand`"):
@@ -179,13 +185,13 @@ def test_a_take_is_refused_without_the_profile_key(connector, harness):
 
 
 @pytest.mark.parametrize("reply_key", ["", "short", "A" * 43])
-def test_a_take_whose_answer_nobody_could_decrypt_is_refused(connector, harness, reply_key):
+def test_download_with_an_unusable_reply_key_is_refused(connector, harness, reply_key):
     connector.pay("w-1")
     with pytest.raises(BadUsage, match="not an X25519 public key"):
         execute(harness, TakePayments(reply_key=reply_key))
 
 
-def test_a_take_with_the_key_of_another_request_is_refused(connector, harness):
+def test_download_with_another_requests_reply_key_is_refused(connector, harness):
     connector.pay("w-1")
     sent = ask(harness)
     with pytest.raises(BadUsage, match="another request has used it"):
@@ -198,7 +204,7 @@ def age_requests(connector, seconds):
     )
 
 
-def test_a_request_lapses_after_a_minute(connector, harness):
+def test_download_request_expires_after_a_minute(connector, harness):
     connector.pay("w-1")
     sent = ask(harness)
     age_requests(connector, 61)
@@ -207,7 +213,7 @@ def test_a_request_lapses_after_a_minute(connector, harness):
     assert connector.kept.names() == set()
 
 
-def test_a_file_whose_request_lapses_during_its_copy_goes_to_the_next_take(connector, harness, monkeypatch):
+def test_file_whose_request_expires_during_copying_goes_to_the_next_download(connector, harness, monkeypatch):
     connector.pay("w-1")
     sent = ask(harness)
     with monkeypatch.context() as slow:
@@ -219,7 +225,7 @@ def test_a_file_whose_request_lapses_during_its_copy_goes_to_the_next_take(conne
 
 
 @pytest.mark.parametrize("cause", ["a minute", "a restore"])
-def test_a_request_lapses_in_the_queue_of_approvals(connector, harness, cause):
+def test_download_request_expires_while_queued_for_approvals(connector, harness, cause):
     connector.pay("w-1")
     proposed_at = harness.value("SELECT now()") - timedelta(seconds=61 if cause == "a minute" else 0)
     if cause == "a restore":
@@ -234,7 +240,7 @@ def test_a_request_lapses_in_the_queue_of_approvals(connector, harness, cause):
         command.run(session)
 
 
-def test_a_request_that_the_action_log_lacks_gets_no_file(connector, harness):
+def test_download_request_missing_from_the_action_log_gets_no_file(connector, harness):
     connector.pay("w-1")
     sent = ask(harness)
     connector.execute("UPDATE connector.file_requests SET request_id = DEFAULT")
@@ -242,7 +248,7 @@ def test_a_request_that_the_action_log_lacks_gets_no_file(connector, harness):
     assert downloads(harness, sent) == []
 
 
-def test_only_the_connector_can_write_an_answer_and_only_approvals_a_request(connector):
+def test_only_connector_writes_download_answers_and_only_approvals_writes_requests(connector):
     with connector.engine.begin() as connection:
         grant_roles(connection)
 
@@ -265,7 +271,7 @@ def test_only_the_connector_can_write_an_answer_and_only_approvals_a_request(con
         connector.execute(f"SET LOCAL ROLE {role_name('viewer')}; SELECT * FROM connector.file_answers")
 
 
-def test_answers_are_deleted_after_an_hour(connector, harness):
+def test_download_answers_are_deleted_after_an_hour(connector, harness):
     connector.pay("w-1")
     take(harness, connector)
     age_requests(connector, 3_601)
@@ -273,7 +279,7 @@ def test_answers_are_deleted_after_an_hour(connector, harness):
     assert connector.query("SELECT sealed FROM connector.file_answers") == []
 
 
-def test_a_resent_file_goes_unchanged_to_the_next_take_and_no_longer_to_the_first(connector, harness):
+def test_resent_file_goes_unchanged_to_the_next_download_only(connector, harness):
     connector.pay("w-1")
     sent = ask(harness)
     connector.write()
@@ -290,7 +296,7 @@ def test_a_resent_file_goes_unchanged_to_the_next_take_and_no_longer_to_the_firs
     assert downloads(harness, sent) == []
 
 
-def test_a_taken_file_that_is_cancelled_at_once_fails_its_payments_and_warns_the_signer(connector, harness):
+def test_cancelling_a_downloaded_file_fails_its_payments_and_warns_the_signer(connector, harness):
     connector.pay("w-1")
     [download] = take(harness, connector)
     file = download.taken.file
@@ -302,7 +308,7 @@ def test_a_taken_file_that_is_cancelled_at_once_fails_its_payments_and_warns_the
     assert connector.state("w-1") == ("rejected", "CANC")
 
 
-def test_the_signer_is_warned_of_every_debit_and_stop(connector, harness):
+def test_signer_is_warned_of_payments_already_debited_or_stopped(connector, harness):
     connector.pay("w-1")
     connector.pay("w-2")
     [download] = take(harness, connector)
@@ -315,7 +321,7 @@ def test_the_signer_is_warned_of_every_debit_and_stop(connector, harness):
     ]
 
 
-def test_the_signer_gets_the_payees_of_the_archived_file_and_the_look_is_logged(connector, harness):
+def test_signer_sees_the_archived_files_payees_and_the_access_is_logged(connector, harness):
     connector.pay("w-1", 4_000)
     [download] = take(harness, connector)
     file = download.taken.file
@@ -330,7 +336,7 @@ def test_the_signer_gets_the_payees_of_the_archived_file_and_the_look_is_logged(
     assert harness.value(looks, f=file) == "ben"
 
 
-def test_payees_are_shown_only_for_a_taken_file_with_pending_payments(connector, harness):
+def test_payees_are_shown_only_for_a_downloaded_file_with_pending_payments(connector, harness):
     connector.pay("w-1")
     [download] = take(harness, connector)
     resolve(harness, download.taken.file, Resolution.CANCEL)
@@ -350,7 +356,7 @@ def copy_to(connector, folder, script=""):
     connector.restart(folders=connector.profile.folders.model_copy(update={"copy_command": command}))
 
 
-def test_no_file_is_taken_while_the_copy_of_kept_fails(connector, harness, tmp_path):
+def test_no_file_is_downloaded_while_the_archive_copy_fails(connector, harness, tmp_path):
     copy_to(connector, tmp_path / "copy", 'case "$2" in *.xml) exit 1;; esac')
     connector.pay("w-1")
     sent = ask(harness)
@@ -362,9 +368,7 @@ def test_no_file_is_taken_while_the_copy_of_kept_fails(connector, harness, tmp_p
     assert payments_in(take(harness, connector)) == ["w-1"]
 
 
-def test_a_payment_taken_just_before_the_machine_is_lost_is_not_in_the_next_file(
-    connector, harness, tmp_path
-):
+def test_payment_downloaded_before_a_machine_loss_is_not_offered_again(connector, harness, tmp_path):
     copy_to(connector, tmp_path / "copy")
     connector.pay("w-1")
     backup = back_up(connector)
@@ -382,9 +386,7 @@ def test_a_payment_taken_just_before_the_machine_is_lost_is_not_in_the_next_file
 @pytest.mark.matrix(keep=len(PLACES))
 @pytest.mark.parametrize("is_restored", [False, True], ids=["restarted", "restored"])
 @pytest.mark.parametrize("place", PLACES)
-def test_after_a_crash_a_payment_is_in_one_download_or_operators_resend_it(
-    connector, harness, place, is_restored
-):
+def test_crashed_download_delivers_a_payment_once_or_needs_a_resend(connector, harness, place, is_restored):
     connector.pay("w-1")
     backup = back_up(connector)
     sent = ask(harness)
@@ -405,7 +407,7 @@ def test_after_a_crash_a_payment_is_in_one_download_or_operators_resend_it(
 
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("place", ["the request", *PLACES])
-def test_a_restore_to_any_step_of_a_take_revives_neither_its_request_nor_its_payment(
+def test_restore_during_a_download_repeats_neither_request_nor_payment(
     connector, harness, monkeypatch, place
 ):
     connector.pay("w-1")
@@ -425,7 +427,7 @@ def test_a_restore_to_any_step_of_a_take_revives_neither_its_request_nor_its_pay
     assert payments_in(take(harness, connector, "ben")) == ["w-2"]
 
 
-def test_a_restored_decision_to_resend_does_not_offer_a_file_that_was_taken_again(connector, harness):
+def test_restored_resend_decision_does_not_offer_the_file_again(connector, harness):
     connector.pay("w-1")
     [download] = take(harness, connector)
     resolve(harness, download.taken.file, Resolution.RESEND)
@@ -440,7 +442,7 @@ def test_a_restored_decision_to_resend_does_not_offer_a_file_that_was_taken_agai
 
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("place", [*PLACES, None])
-def test_a_switch_to_a_client_at_any_step_of_a_take_pays_once(connector, harness, place):
+def test_switch_to_automatic_upload_during_a_download_pays_once(connector, harness, place):
     connector.pay("w-1")
     sent = ask(harness)
     die(connector, place)
@@ -456,9 +458,7 @@ def test_a_switch_to_a_client_at_any_step_of_a_take_pays_once(connector, harness
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("place", UPLOAD_PLACES)
 @pytest.mark.parametrize("by_sftp", [False, True], ids=["folder", "sftp"])
-def test_a_switch_to_banking_by_hand_at_any_step_of_an_upload_pays_once(
-    connector, harness, server, place, by_sftp
-):
+def test_switch_to_manual_banking_during_an_upload_pays_once(connector, harness, server, place, by_sftp):
     out = server.folder / "out" if by_sftp else connector.profile.folders.out
     switch(connector, by_hand=False)
     connector.restart(sftp=server.terms(server.key) if by_sftp else None)
@@ -483,7 +483,7 @@ def check_start(connector):
 
 
 @pytest.mark.parametrize("place", ["payments: uploaded", "payments: submitted"])
-def test_the_profile_key_is_refused_while_out_holds_a_payment_file(connector, place):
+def test_by_hand_is_refused_while_a_payment_file_awaits_upload(connector, place):
     switch(connector, by_hand=False)
     connector.pay("w-1")
     assert die(connector, place)
@@ -497,14 +497,14 @@ def test_the_profile_key_is_refused_while_out_holds_a_payment_file(connector, pl
     check_start(connector)
 
 
-def test_the_profile_key_is_refused_until_the_upgrade_is_finalized(connector):
+def test_by_hand_is_refused_until_the_upgrade_is_finalized(connector):
     with connector.engine.connect() as connection:
         connection.execute(text("UPDATE deployment SET oldest_code = '0148'"))
         with pytest.raises(CannotStart, match="holdfast migrate --finalize"):
             check_start_by_hand(connection, connector.profile)
 
 
-def test_the_process_does_not_start_by_hand_beside_a_file_in_out(running):
+def test_connector_refuses_to_start_by_hand_while_a_file_awaits_upload(running):
     (running.folder / "bank.toml").write_text(PROFILE_BY_HAND)
     (running.folder / "out" / "HFNR6JLFHCQEWMJW.xml").touch()
     running.start(until="holds the payment file HFNR6JLFHCQEWMJW.xml")

@@ -40,7 +40,9 @@ def behaves(bank: MockBank, behaviour: str, **parameters: int) -> None:
     bank.do("PATCH", "/accounts/ACME", behaviour=behaviour, parameters=parameters)
 
 
-def test_payments_and_credits_through_days_of_moods(connector: Connector, bank: MockBank) -> None:
+def test_payments_and_credits_are_booked_under_each_mock_bank_behaviour(
+    connector: Connector, bank: MockBank
+) -> None:
     def pay(*payments: tuple[str, dict[str, str]]) -> None:
         for end_to_end_id, destination in payments:
             connector.pay(end_to_end_id, 1000, **destination)

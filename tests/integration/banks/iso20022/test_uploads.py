@@ -1,4 +1,4 @@
-"""With any server and after any crash, the bank gets a payment once or operators are told."""
+"""With any server and after any crash, the bank gets a payment once or it goes to manual review."""
 
 import re
 import shutil
@@ -29,7 +29,7 @@ KINDS = ("ignores temporary names", "collects on close", "copies on close", "dis
 
 
 class Receiver:
-    """The bank behind a folder or a server, with every file that it has ever taken."""
+    """The bank behind a folder or a server, with every file that it has ever received."""
 
     def __init__(self, connector, server=None, kind=KINDS[0], submit="rename"):
         self.out = server.folder / "out" if server else connector.profile.folders.out
@@ -95,7 +95,7 @@ def unknown_file(connector):
     # A direct upload uses neither a temporary name nor a rename, so two kinds of server cover it.
     [*((kind, "rename") for kind in ("folder", *KINDS)), (KINDS[1], "direct"), (KINDS[4], "direct")],
 )
-def test_after_a_crash_the_bank_has_a_payment_once_or_operators_are_told(connector, server, kind, submit):
+def test_crashed_upload_sends_a_payment_once_or_needs_manual_review(connector, server, kind, submit):
     bank = Receiver(connector) if kind == "folder" else Receiver(connector, server, kind, submit)
     is_suited = submit == "direct" or kind in ("folder", KINDS[0])
     reached = set()
@@ -119,7 +119,7 @@ def test_after_a_crash_the_bank_has_a_payment_once_or_operators_are_told(connect
         assert place == "payments: decided" or connector.kept.names() == archived, "a file keeps its id"
         if is_suited:
             doubtful = ("started", "prepared" if submit == "direct" else "released")
-            assert bool(unknown) == (place in [f"payments: {warning}" for warning in doubtful]), case
+            assert bool(unknown) == (place in [f"payments: {step}" for step in doubtful]), case
     assert [number for number in range(number + 1) if bank.copies(f"w-{number}") > 1] == []
     if is_suited and submit == "rename":
         assert reached == {*PLACES}
@@ -128,7 +128,7 @@ def test_after_a_crash_the_bank_has_a_payment_once_or_operators_are_told(connect
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("submit", ["rename", "direct"])
 @pytest.mark.parametrize("place", ["payments: decided", "payments: noted", "payments: prepared"])
-def test_a_full_archive_sends_no_second_copy(connector, server, clock, place, submit):
+def test_full_archive_disk_does_not_cause_a_second_upload(connector, server, clock, place, submit):
     bank = Receiver(connector, server, "collects on close", submit)
 
     def no_space(*_):
@@ -183,7 +183,7 @@ def test_a_file_that_could_not_be_opened_is_sent_later(connector, server, clock)
     assert to_do(connector) == []
 
 
-def test_a_missing_folder_is_not_taken_for_a_vanished_file(connector, server, clock):
+def test_missing_upload_folder_is_not_mistaken_for_a_collected_file(connector, server, clock):
     bank = Receiver(connector, server)
     connector.pay("w-1")
     assert die(connector, "payments: uploaded")
@@ -197,7 +197,7 @@ def test_a_missing_folder_is_not_taken_for_a_vanished_file(connector, server, cl
     assert to_do(connector) == []
 
 
-def test_a_refused_login_commits_no_file_and_is_repeated_soon_and_then_rarely(connector, server, clock):
+def test_refused_login_writes_no_file_and_is_retried_with_backoff(connector, server, clock):
     asyncssh.generate_private_key("ssh-ed25519").write_private_key(server.folder / "client.key")
     bank = Receiver(connector, server)
     connector.pay("w-1")
@@ -216,7 +216,7 @@ def test_a_refused_login_commits_no_file_and_is_repeated_soon_and_then_rarely(co
     assert bank.copies("w-1") == 1
 
 
-def test_doctor_names_waiting_and_unknown_files(connector, database_url, monkeypatch):
+def test_doctor_lists_files_not_uploaded_or_with_an_unknown_outcome(connector, database_url, monkeypatch):
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
     with connector.engine.begin() as connection:
         store.claim_journal(connection, "haus")
@@ -244,7 +244,7 @@ def test_an_idle_connector_does_not_log_in_to_upload(connector, server):
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("answer", ["status report", "debit"])
 @pytest.mark.parametrize("resolution", [None, *Resolution])
-def test_the_banks_answer_ends_an_unknown_outcome_and_beats_operators(connector, answer, resolution):
+def test_banks_answer_resolves_an_unknown_outcome_and_overrides_operators(connector, answer, resolution):
     file = unknown_file(connector)
     if resolution:
         resolve(connector, file, resolution)
@@ -299,7 +299,7 @@ def test_an_old_backup_of_the_archive_repeats_no_upload(connector, tmp_path):
 
 @pytest.mark.parametrize("stage", ["decided", "kept", None], ids=["decided", "kept", "restored"])
 @pytest.mark.parametrize("is_there", [True, False])
-def test_a_file_without_a_record_is_renamed_but_never_uploaded(connector, stage, is_there):
+def test_file_without_an_upload_record_is_renamed_but_never_reuploaded(connector, stage, is_there):
     bank = Receiver(connector)
     connector.pay("w-1")
     assert die(connector, "payments: kept")
@@ -320,7 +320,7 @@ def test_a_file_without_a_record_is_renamed_but_never_uploaded(connector, stage,
         assert to_do(connector) == [file]
 
 
-def test_a_file_that_an_earlier_release_took_for_submitted_is_still_sent(connector):
+def test_file_wrongly_marked_submitted_by_an_earlier_release_is_sent(connector):
     connector.pay("w-1")
     assert die(connector, "payments: noted")
     connector.execute("UPDATE connector.payment_files SET stage = 'handed_over', handed_over_at = now()")

@@ -13,12 +13,12 @@ from tests.workflow_support.child_processes import start_process, wait_until
 from workers.payout.instructions import BankStatus
 
 
-def run_to_its_end(folder: Path, environment: dict[str, str], *arguments: str) -> tuple[int, str]:
-    """Return the exit code of `python -m banks.simulated …` and what it said."""
-    said = folder / "said"
-    said.unlink(missing_ok=True)
-    code = start_process(["banks.simulated", *arguments], environment, said).wait(30)
-    return code, said.read_text()
+def run_until_exit(folder: Path, environment: dict[str, str], *arguments: str) -> tuple[int, str]:
+    """Return the exit code and output of `python -m banks.simulated …`."""
+    output = folder / "said"
+    output.unlink(missing_ok=True)
+    code = start_process(["banks.simulated", *arguments], environment, output).wait(30)
+    return code, output.read_text()
 
 
 def test_bank_serves_during_a_broker_outage(bank: BankProcess) -> None:
@@ -33,7 +33,7 @@ def test_bank_serves_during_a_broker_outage(bank: BankProcess) -> None:
     assert bank.terminate() == 0
 
 
-def test_it_ends_in_good_order_even_with_requests_that_it_never_answers(bank: BankProcess) -> None:
+def test_bank_shuts_down_cleanly_with_unanswered_requests(bank: BankProcess) -> None:
     bank.behave(behaviour="time_out_after_accepting")
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(bank.client(timeout_s=10).submit, an_instruction())
@@ -43,9 +43,9 @@ def test_it_ends_in_good_order_even_with_requests_that_it_never_answers(bank: Ba
 
 
 def test_a_second_bank_on_the_same_journal_does_not_start(bank: BankProcess, tmp_path: Path) -> None:
-    code, said = run_to_its_end(tmp_path, bank.environment)
+    code, output = run_until_exit(tmp_path, bank.environment)
     assert code == 2
-    assert "another bank" in said
+    assert "another bank" in output
 
 
 @pytest.mark.matrix(keep=2)
@@ -61,20 +61,20 @@ def test_a_second_bank_on_the_same_journal_does_not_start(bank: BankProcess, tmp
         ("HOLDFAST_ENVIRONMENT", "production"),
     ],
 )
-def test_a_wrong_setting_stops_the_start_and_is_named(tmp_path: Path, variable: str, value: str) -> None:
+def test_invalid_setting_stops_the_start_with_its_name(tmp_path: Path, variable: str, value: str) -> None:
     process = BankProcess(tmp_path, "amqp://guest:guest@127.0.0.1:1/")
     process.environment[variable] = value
-    code, said = run_to_its_end(tmp_path, process.environment)
+    code, output = run_until_exit(tmp_path, process.environment)
     assert code == 2
-    assert variable in said
-    assert len(said.splitlines()) == 1
+    assert variable in output
+    assert len(output.splitlines()) == 1
 
 
-def test_keygen_makes_a_key_once_and_prints_its_public_half(tmp_path: Path) -> None:
+def test_keygen_creates_a_key_once_and_prints_the_public_key(tmp_path: Path) -> None:
     path = tmp_path / "bank.key"
 
     def keygen() -> str:
-        code, printed = run_to_its_end(tmp_path, {}, "keygen", str(path))
+        code, printed = run_until_exit(tmp_path, {}, "keygen", str(path))
         assert code == 0
         return printed.strip()
 

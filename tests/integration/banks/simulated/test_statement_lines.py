@@ -1,4 +1,4 @@
-"""Lines of the statement reach `holdfast.inbound`: signed, in batches, and again when asked."""
+"""Statement entries reach `holdfast.inbound`: signed, in batches, and again on request."""
 
 import json
 import time
@@ -63,7 +63,7 @@ def collect_events(bank: BankProcess, inbound: Inbound, count: int) -> list[Enve
     return events
 
 
-def test_credits_arrive_signed_with_the_lines_that_were_answered(
+def test_credits_and_debits_are_published_signed_with_their_entry_ids(
     bank: BankProcess, inbound_queue: Inbound
 ) -> None:
     (line,) = bank.post("/credits", credits_of("RF-1"))["statement_lines"]
@@ -78,7 +78,7 @@ def test_credits_arrive_signed_with_the_lines_that_were_answered(
     wait_until(lambda: bank.counts()["unpublished"] == 0, timeout_s=15)
 
 
-def test_additional_data_arrives_unchanged(bank: BankProcess, inbound_queue: Inbound) -> None:
+def test_optional_entry_fields_are_published_unchanged(bank: BankProcess, inbound_queue: Inbound) -> None:
     more = {"account": "A1", "text": "two\nlines", "end_to_end_id": "NOTPROVIDED", "kind": "payment"}
     credit = credits_of("")[0] | more | {"collection_account": "VIBAN-1"}
     (line,) = bank.post("/credits", [credit])["statement_lines"]
@@ -91,7 +91,7 @@ def test_additional_data_arrives_unchanged(bank: BankProcess, inbound_queue: Inb
     assert event.data == debit | {"statement_line": taken, "booked_at": event.data["booked_at"]}
 
 
-def test_closed_statement_is_published_and_then_its_entries_again(
+def test_closing_a_statement_publishes_it_and_republishes_its_entries(
     bank: BankProcess, inbound_queue: Inbound
 ) -> None:
     bank.post("/credits", [credits_of("RF-1")[0] | {"account": "A1"}])
@@ -114,10 +114,10 @@ def test_many_credits_arrive_in_batches_under_one_signature_each(
     assert len({event.id for event in events}) == len(names)
 
 
-def test_credits_wait_for_a_broker_that_takes_none_and_survive_a_kill_meanwhile(
+def test_unpublished_credits_survive_a_broker_refusal_and_a_kill(
     bank: BankProcess, make_vhost: Callable[[], str]
 ) -> None:
-    """A vhost without our exchange takes nothing; nothing may be lost or come under another id for it."""
+    """A vhost without our exchange accepts nothing. No credit may be lost or change its id."""
     bank.stop()
     bank.environment["HOLDFAST_BROKER_URL"] = make_vhost()
     bank.start()

@@ -18,7 +18,7 @@ def test_a_transfer_settles_and_is_found_again(bank: BankProcess) -> None:
     assert bank.counts()["totals"]["settled"] == {"EUR": 1_250}
 
 
-def test_a_rejection_says_why(bank: BankProcess) -> None:
+def test_rejected_transfer_has_a_reason_code(bank: BankProcess) -> None:
     bank.behave(behaviour="reject", destination=IBAN)
     answer = bank.client().submit(an_instruction())
     assert (answer.status, answer.reason) == (BankStatus.REJECTED, "AC04")

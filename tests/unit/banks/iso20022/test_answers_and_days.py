@@ -1,4 +1,4 @@
-"""What a bank's answers mean for payments, and which days it works on."""
+"""Payment returns, business days, breaks between statements, and validation of bank profiles."""
 
 import math
 from dataclasses import replace
@@ -19,7 +19,7 @@ CHECKOUT = Path(__file__).parents[4]
 DAYS = BankDays(ZoneInfo("Europe/Berlin"), time(15))
 
 
-def test_a_return_is_announced_with_its_reason(tmp_path: Path) -> None:
+def test_payment_return_message_is_read_with_its_reason_code(tmp_path: Path) -> None:
     file = tmp_path / "return.xml"
     file.write_bytes(
         b"<Document><PmtRtr><GrpHdr/><TxInf><OrgnlEndToEndId>a</OrgnlEndToEndId><RtrRsnInf><Rsn><Cd>AC06</Cd></Rsn>"
@@ -28,7 +28,7 @@ def test_a_return_is_announced_with_its_reason(tmp_path: Path) -> None:
     assert [(returned.end_to_end_id, returned.reason) for returned in read_returns(file)] == [("a", "AC06")]
 
 
-def test_target_is_closed_on_its_six_days() -> None:
+def test_target_calendar_has_six_holidays_a_year() -> None:
     assert [easter(year) for year in (2024, 2026, 2038)] == [
         date(2024, 3, 31),
         date(2026, 4, 5),
@@ -48,11 +48,11 @@ def test_target_is_closed_on_its_six_days() -> None:
         (datetime(2026, 12, 24, 20, 0, tzinfo=UTC), date(2026, 12, 28)),
     ],
 )
-def test_a_payment_after_the_cut_off_is_for_the_next_business_day(now: datetime, day: date) -> None:
+def test_payment_after_the_cut_off_executes_on_the_next_business_day(now: datetime, day: date) -> None:
     assert DAYS.execution_day(now) == day
 
 
-def test_payments_are_due_at_the_last_time_that_has_passed() -> None:
+def test_last_due_write_time_skips_the_weekend() -> None:
     monday_morning = datetime(2026, 12, 21, 7, tzinfo=UTC)
     assert last_due(monday_morning, [time(10), time(14)], DAYS) == datetime(2026, 12, 18, 13, tzinfo=UTC)
 
@@ -86,7 +86,7 @@ def _statement(day: int, opening: int, closing: int, entries: int | None = None)
         ([_statement(15, 0, 5)], [Break.MISSING_DAY]),
     ],
 )
-def test_every_break_between_statements_is_named(
+def test_each_break_between_consecutive_statements_is_reported(
     statements: list[ReadStatement], breaks: list[Break]
 ) -> None:
     problems = find_problems(statements, DAYS, every_business_day=True, until=date(2026, 12, 17))
@@ -105,7 +105,7 @@ def test_the_connector_reports_how_long_its_holidays_last(name, days):
 
 
 @pytest.mark.parametrize("name", ["by-hand", "german", "plain", "sftp-pgp"])
-def test_the_example_profiles_are_good(name: str) -> None:
+def test_example_profiles_load_with_absolute_paths(name: str) -> None:
     profile = read_profile(CHECKOUT / "examples" / "banks" / f"{name}.toml")
     assert profile.folders.kept.is_absolute()
     assert profile.bank.signing_key.is_absolute()
@@ -126,7 +126,9 @@ def test_the_example_profiles_are_good(name: str) -> None:
         ("[bank]", "[bank", "Expected"),
     ],
 )
-def test_a_mistake_in_a_profile_is_named(tmp_path: Path, before: str, after: str, mistake: str) -> None:
+def test_invalid_profile_is_refused_with_the_key_and_cause(
+    tmp_path: Path, before: str, after: str, mistake: str
+) -> None:
     good = (CHECKOUT / "examples" / "banks" / "plain.toml").read_text()
     file = tmp_path / "bank.toml"
     file.write_text(good.replace(before, after, 1))

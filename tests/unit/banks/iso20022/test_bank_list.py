@@ -13,7 +13,7 @@ B = "b" * 32
 IBAN = "DE89370400440532013000"
 
 
-def test_a_list_is_read_as_a_spreadsheet_saves_it():
+def test_bank_list_saved_by_a_spreadsheet_is_parsed():
     text = (
         "File;End to end id;Amount;Currency;Account\r\n"
         f"pain_{FILE}.xml;{A.upper()};1.200,50;eur;DE89 3704 0044 0532 0130 00\r\n"
@@ -25,7 +25,7 @@ def test_a_list_is_read_as_a_spreadsheet_saves_it():
     ]
 
 
-def test_the_bank_may_have_received_nothing():
+def test_bank_list_with_only_a_header_is_empty():
     assert read_bank_list(HEADER.encode()) == []
 
 
@@ -47,12 +47,12 @@ def test_the_bank_may_have_received_nothing():
         (f"{OTHER},{A},1.00,EUR,{IBAN}", "listed twice"),
     ],
 )
-def test_a_wrong_row_is_refused_by_its_line(row, problem):
+def test_invalid_row_is_refused_with_its_line_number(row, problem):
     with pytest.raises(Unreadable, match=f"^line 3: .*{problem}"):
         read_bank_list(f"{HEADER}{FILE},{A},1.00,EUR,{IBAN}\n{row}\n".encode())
 
 
 @pytest.mark.parametrize("content", [b"", b"file,amount\n"])
-def test_a_file_without_the_header_is_no_empty_list(content):
+def test_file_without_the_header_is_refused(content):
     with pytest.raises(Unreadable, match="needs a header"):
         read_bank_list(content)

@@ -52,14 +52,14 @@ def read(folder, text):
         (PGP, r"\[pgp\]"),
     ],
 )
-def test_by_hand_is_refused_beside_a_setting_that_contradicts_it(tmp_path, lines, key):
+def test_by_hand_profile_with_a_contradicting_setting_is_refused(tmp_path, lines, key):
     text = PROFILE_BY_HAND.replace("[folders]", f"{lines}[folders]")
     with pytest.raises(BadProfile, match=f"bank.by_hand: .* remove {key}$"):
         read(tmp_path, text)
     assert not read(tmp_path, text.replace("by_hand = true", "by_hand = false")).bank.by_hand
 
 
-def test_by_hand_warns_until_at_most_is_set(tmp_path):
+def test_by_hand_profile_warns_until_payments_per_file_are_limited(tmp_path):
     [warning] = read(tmp_path, PROFILE_BY_HAND).warnings()
     assert warning.startswith("payments.at_most")
     assert [
@@ -109,7 +109,7 @@ def test_the_next_cut_off_is_on_a_business_day(now, cut_off):
         ({"stopped": 1}, "stopped 1 of its 3 payments"),
     ],
 )
-def test_each_change_since_the_take_gives_the_signer_one_objection(changes, objection):
+def test_each_change_after_a_files_download_gives_its_signer_one_warning(changes, objection):
     [found] = replace(TAKEN, **changes).objections
     assert objection in found
     assert TAKEN.objections == []

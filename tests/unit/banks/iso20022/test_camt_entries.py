@@ -94,7 +94,7 @@ def test_each_payer_of_a_batch_gets_only_their_own_amount(lines, written, expect
     assert lines(written) == expected
 
 
-def test_a_debit_that_shows_one_payment_of_our_file_settles_all(lines):
+def test_batch_debit_that_details_one_payment_settles_the_whole_file(lines):
     transfers = {f"w-{n}": OurTransfer(f"w-{n}", n * 1000, "EUR", OURS) for n in (1, 2)}
     known = Known(transfers=transfers, files={"HF-1": [*transfers.values()]})
     written = entry("-30.00", size(2, "HF-1"), tx("10.00", e2e="w-1"))
@@ -105,7 +105,7 @@ def test_a_debit_that_shows_one_payment_of_our_file_settles_all(lines):
 @pytest.mark.parametrize(
     ("sub_family", "kind"), [("CHRG", "charge"), ("FEES", "charge"), ("COMM", "charge"), ("INTR", "interest")]
 )
-def test_a_fee_with_the_ids_of_a_payment_is_a_fee(lines, family, sub_family, kind):
+def test_fee_that_quotes_a_payments_id_is_classified_as_a_fee(lines, family, sub_family, kind):
     known = Known(transfers={"w-1": OurTransfer("w-1", 35, "EUR", OURS)})
     [(found, *_)] = lines(entry("-0.35", tx("0.35", e2e="w-1"), kind=f"PMNT/{family}/{sub_family}"), known)
     assert found == kind
@@ -119,7 +119,7 @@ def test_a_refunded_fee_is_not_the_return_of_its_payout(lines):
 @pytest.mark.parametrize(
     ("of_entry", "of_detail"), [(tag("RvslInd", "true"), ""), ("", tag("RtrInf/Rsn/Cd", "MD06"))]
 )
-def test_a_marked_return_is_a_reversal_whatever_its_code(lines, of_entry, of_detail):
+def test_entry_with_a_return_indicator_is_a_reversal_whatever_its_code(lines, of_entry, of_detail):
     written = entry("-5.00", tx("5.00", more=of_detail), kind="PMNT/RCDT/CHRG", more=of_entry)
     assert lines(written)[0][0] == "reversal"
 
@@ -146,19 +146,19 @@ def test_a_reference_is_found_in_the_entry_text_beside_remittance_text(lines):
         ("16.12.2026", 16),
     ],
 )
-def test_the_booking_day_is_the_banks(read, written, day):
+def test_booking_day_is_in_the_banks_time_zone(read, written, day):
     [(_, found), _] = read(statement("0", "1", entry("1.00", booked=written)))
     assert found.booked_on == date(2026, 12, day)
 
 
 @pytest.mark.parametrize("end", ["2026-12-18T22:59:59Z", "2026-12-18T23:00:00Z"])
-def test_a_period_in_utc_is_one_day_of_the_bank(read, end):
+def test_statement_period_in_utc_maps_to_the_banks_local_day(read, end):
     period = tag("FrToDt", tag("FrDtTm", "2026-12-17T23:00:00Z") + tag("ToDtTm", end))
     [(found, _)] = read(camt053(block("0", "0", more=period)))
     assert found.first_day == found.last_day == date(2026, 12, 18)
 
 
-def test_a_document_inherits_nothing_from_the_one_before(read):
+def test_document_inherits_no_header_fields_from_the_previous_document(read):
     headless = tag("Document/BkToCstmrStmt", block("0", "0")).encode()
     documents = camt053(block("0", "0"), page=2) + headless + camt054()
     found = [

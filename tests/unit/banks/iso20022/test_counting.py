@@ -1,4 +1,4 @@
-"""However one account's history is cut into files, no entry is booked twice, and none is lost in silence."""
+"""However an account's history is split into files, no entry is booked twice or dropped without a warning."""
 
 from collections import Counter
 from datetime import date
@@ -48,7 +48,7 @@ def shown(files):
 
 
 @pytest.mark.parametrize("scenario", Scenario)
-def test_no_entry_is_booked_twice_and_each_is_booked_or_in_doubt(scenario):
+def test_each_entry_is_booked_once_or_reported_as_ambiguous(scenario):
     for seed in range(ROUNDS):
         files = cut(seed, scenario)
         for delivered, (booked, doubts) in enumerate(book(files), start=1):  # noqa: B007 - the last is used
@@ -57,7 +57,7 @@ def test_no_entry_is_booked_twice_and_each_is_booked_or_in_doubt(scenario):
 
 
 @pytest.mark.parametrize("scenario", [Scenario.WINDOWS, Scenario.STATEMENTS, Scenario.BACK_VALUED])
-def test_every_entry_is_booked_where_the_files_leave_no_doubt(scenario):
+def test_every_entry_is_booked_if_the_files_are_unambiguous(scenario):
     for seed in range(ROUNDS):
         files = cut(seed, scenario)
         *_, (booked, doubts) = book(files)
@@ -104,7 +104,7 @@ OTHER = ("other", 40)
     ],
     ids=lambda value: getattr(value, "file", ""),
 )
-def test_a_second_file_with_an_equal_entry(second, expected):
+def test_equal_entry_in_a_second_file_is_new_repeated_or_ambiguous(second, expected):
     assert outcome(extract("first", 100, [CREDIT]), second) == expected
 
 
@@ -113,7 +113,7 @@ def test_a_second_file_with_an_equal_entry(second, expected):
     [([CREDIT], 2, (2, False)), ([CREDIT], 1, (1, True)), ([CREDIT, SWEEP], 1, (1, False))],
     ids=["the next statement", "an earlier download, or not", "a copy"],
 )
-def test_after_a_statement_that_ends_with_its_opening_balance_the_number_decides(entries, number, expected):
+def test_statement_number_identifies_repeats_after_a_zero_sum_statement(entries, number, expected):
     assert (
         outcome(extract("first", 100, [CREDIT, SWEEP]), extract("second", 100, entries, number)) == expected
     )

@@ -19,8 +19,8 @@ from banks.iso20022.statements.decisions import (
 from banks.iso20022.statements.duplicates import identity_of, statement_line
 from tests.workflow_support import iso_files as iso
 
-OTHER_OF_THE_HOUSE = "DE02100500000054540402"
-RULES = Rules(ReferenceFinder([]), frozenset({iso.OURS, OTHER_OF_THE_HOUSE}), charge_codes={"808"})
+OUR_OTHER_ACCOUNT = "DE02100500000054540402"
+RULES = Rules(ReferenceFinder([]), frozenset({iso.OURS, OUR_OTHER_ACCOUNT}), charge_codes={"808"})
 OURS = OurTransfer("w-1", 1000, "EUR", iso.OURS)
 
 
@@ -48,12 +48,12 @@ def lines_of(entry: Entry, known: Known | None = None) -> list[Line]:
     ("entry", "lines"),
     [
         (iso.Entry("10.00", text=["ACME-1"]), [("payment", 1000)]),
-        (iso.Entry("10.00", payer=OTHER_OF_THE_HOUSE), [("own_transfer", 1000)]),
+        (iso.Entry("10.00", payer=OUR_OTHER_ACCOUNT), [("own_transfer", 1000)]),
         (iso.Entry("10.00", return_reason="AC04"), [("other", 1000)]),
         (iso.Entry("10.00", code="PMNT/ICDT/ESCT"), [("other", 1000)]),
         (iso.Entry("10.00", reversal=True), [("other", 1000)]),
         (iso.Entry("10.00", code="ACMT/MCOP/INTR"), [("interest", 1000)]),
-        (iso.Entry("10.00", "DBIT", payee=OTHER_OF_THE_HOUSE), [("own_transfer", 1000)]),
+        (iso.Entry("10.00", "DBIT", payee=OUR_OTHER_ACCOUNT), [("own_transfer", 1000)]),
         (iso.Entry("10.00", "DBIT", code="PMNT/ICDT/ESCT"), [("other", 1000)]),
         (iso.Entry("10.00", "DBIT", reversal=True), [("reversal", 1000)]),
         (iso.Entry("10.00", "DBIT", code="PMNT/RCDT/ESCT"), [("reversal", 1000)]),
@@ -67,7 +67,9 @@ def lines_of(entry: Entry, known: Known | None = None) -> list[Line]:
         (iso.Entry("3.00", parts=[("a", "1.00"), ("b", "1.00")]), [("payment", 300)]),
     ],
 )
-def test_entry_matches_the_banks_data(read, entry: iso.Entry, lines: list[tuple[str, int]]) -> None:
+def test_entry_is_classified_by_the_banks_codes_and_parties(
+    read, entry: iso.Entry, lines: list[tuple[str, int]]
+) -> None:
     assert explained(read(entry)) == lines
 
 
@@ -94,7 +96,7 @@ def test_entry_matches_the_banks_data(read, entry: iso.Entry, lines: list[tuple[
         ),
     ],
 )
-def test_money_of_ours_counts_once_and_only_to_its_amount(  # noqa: PLR0917 - a row of the table
+def test_entry_settles_or_returns_a_transfer_once_and_within_its_amount(  # noqa: PLR0917 - a row of the table
     read,
     transfer: OurTransfer,
     amount: str,
@@ -110,7 +112,7 @@ def test_money_of_ours_counts_once_and_only_to_its_amount(  # noqa: PLR0917 - a 
     assert {name for name, value in named.items() if value == "w-1"} == ({evidence} if evidence else set())
 
 
-def test_a_batch_without_details_settles_its_file_if_it_adds_up(read) -> None:
+def test_batch_without_details_settles_its_file_if_the_total_matches(read) -> None:
     known = Known(files={"HF-1": [OURS, OurTransfer("w-2", 500, "EUR", iso.OURS)]})
     whole = read(iso.Entry("15.00", "DBIT", batch="HF-1", code="PMNT/ICDT/ESCT"))
     assert [line.settles for line in lines_of(whole, known)] == ["w-1", "w-2"]
@@ -138,12 +140,13 @@ def test_foreign_payment_that_quotes_our_transfer_does_not_affect_it(
     transfer: OurTransfer,
     kind: str,
 ) -> None:
-    """One cent with the id of somebody's payout, and that was never paid: it passed for one that is back."""
+    """A payment of one cent that quotes the id of an unpaid payout must not count as its return."""
     [(found, _)] = explained(read(entry), Known(transfers={"w-1": transfer}))
     assert found == kind
 
 
-def test_a_batch_settles_what_is_not_settled_yet_and_what_the_bank_refused_if_it_took_that_too(read) -> None:
+def test_batch_debit_settles_only_undebited_transfers_that_match_its_total(read) -> None:
+    """A rejected transfer is settled too if the debited total includes it."""
     other = OurTransfer("w-2", 500, "EUR", iso.OURS)
     batch = read(iso.Entry("10.00", "DBIT", batch="HF-1", code="PMNT/ICDT/ESCT"))
     settled = {True: ["w-1"], False: [""]}
@@ -152,7 +155,7 @@ def test_a_batch_settles_what_is_not_settled_yet_and_what_the_bank_refused_if_it
         assert [line.settles for line in lines_of(batch, known)] == settled[True]
     twice = Known(files={"HF-1": [replace(OURS, is_debited=True)]})
     assert explained(batch, twice) == [("other", 1000)], "the bank took it twice, and people must see that"
-    elsewhere = Known(files={"HF-1": [replace(OURS, account=OTHER_OF_THE_HOUSE)]})
+    elsewhere = Known(files={"HF-1": [replace(OURS, account=OUR_OTHER_ACCOUNT)]})
     assert [line.settles for line in lines_of(batch, elsewhere)] == settled[False]
     whole = read(iso.Entry("15.00", "DBIT", batch="HF-1", code="PMNT/ICDT/ESCT"))
     known = Known(files={"HF-1": [OURS, replace(other, is_refused=True)]})
@@ -160,13 +163,13 @@ def test_a_batch_settles_what_is_not_settled_yet_and_what_the_bank_refused_if_it
 
 
 def test_details_of_one_transaction_do_not_apply_to_the_whole_entry(read) -> None:
-    """Else 1 euro with the reference of an order of 1,000, and 999 of others, pay for it."""
+    """Otherwise 1.00 with the reference of an order of 1,000.00, plus 999.00 from others, would pay it."""
     entry = read(iso.Entry("1000.00", text=["ACME-1"], parts=[("a", "1.00"), ("b", "10.12345")]))
     [line] = lines_of(entry)
     assert (line.amount_minor, line.bank_reference) == (100_000, "")
 
 
-def test_two_parts_of_one_id_are_not_one_transfer_twice(read) -> None:
+def test_two_batch_parts_with_one_id_settle_the_transfer_once(read) -> None:
     entry = read(iso.Entry("20.00", "DBIT", parts=[("w-1", "10.00")] * 2, code="PMNT/ICDT/ESCT"))
     assert explained(entry, Known(transfers={"w-1": OURS})) == [("transfer", 1000), ("other", 1000)]
 
@@ -174,13 +177,13 @@ def test_two_parts_of_one_id_are_not_one_transfer_twice(read) -> None:
 @pytest.mark.parametrize(
     ("named", "collecting"), [("0000202051", ""), (iso.OURS, ""), ("9000202051", "9000202051")]
 )
-def test_the_number_at_the_end_of_an_iban_is_no_other_account(read, named: str, collecting: str) -> None:
-    """Else a credit on a shop's account counts for one that is nobody's."""
+def test_own_ibans_account_number_is_not_a_collection_account(read, named: str, collecting: str) -> None:
+    """Otherwise a credit to a shop's account would count for a collection account that no shop has."""
     [line] = lines_of(read(iso.Entry("10.00", payee=named)))
     assert line.collection_account == collecting
 
 
-def test_a_reversal_names_its_credit_only_where_one_can_be_meant(read) -> None:
+def test_reversal_is_linked_to_its_credit_only_if_unambiguous(read) -> None:
     entry = read(iso.Entry("10.00", "DBIT", return_reason="MD06", end_to_end_id="e-1"))
     credit = BookedCredit("line-1", 1000)
     other = BookedCredit("line-2", 1000)
@@ -188,7 +191,7 @@ def test_a_reversal_names_its_credit_only_where_one_can_be_meant(read) -> None:
     assert lines_of(entry, Known(credits={"e-1": [credit, other]}))[0].takes_back == ""
 
 
-def test_an_entry_keeps_its_name_in_every_file_and_two_that_are_alike_have_two(read) -> None:
+def test_entry_id_is_stable_across_files_and_distinct_for_identical_entries(read) -> None:
     named = read(iso.Entry("1.00", servicer_reference="R-1", text=["a"]))
     reworded = read(iso.Entry("1.00", servicer_reference="R-1", text=["A "]))
     assert identity_of(named, iso.OURS, "0") == identity_of(reworded, iso.OURS, "100")

@@ -117,7 +117,7 @@ def test_foreign_xml_does_not_fill_the_memory(file, monkeypatch):
         (b"No data today", "text in an unknown format"),
     ],
 )
-def test_another_format_is_named(file, content, message):
+def test_unsupported_format_is_refused_with_the_formats_name(file, content, message):
     with pytest.raises(Unreadable, match=message):
         format_of(file(content), csv_advice=CSV_ADVICE)
 
@@ -127,7 +127,7 @@ def test_mt940_is_recognised(file, start):
     assert format_of(file(start + MT940)) is Format.MT940
 
 
-def test_a_file_is_refused_by_its_size(file):
+def test_file_above_the_size_limit_is_refused(file):
     path = file(UTF8)
     with path.open("ab") as sparse:
         sparse.truncate(MAX_FILE_BYTES + 1)
@@ -147,7 +147,7 @@ def test_a_file_is_refused_by_its_size(file):
     ],
     ids=range(6),
 )
-def test_an_archive_gives_its_content_and_nothing_else(file, folder, content, expected):
+def test_archive_is_unpacked_without_metadata_files_or_folder_paths(file, folder, content, expected):
     unpacked = unpack(file(content), "day.zip", folder)
     assert ([path.name for path in unpacked.files], unpacked.damaged) == (expected, [])
     assert [path.read_bytes() for path in folder.iterdir()] == [UTF8] * len(expected)
@@ -178,8 +178,8 @@ def test_a_refused_archive_leaves_nothing(file, folder, pack, message):
 
 
 @pytest.mark.parametrize("padding", [0, *range(65_440, 65_520, 3)])
-def test_a_payers_text_in_cdata_is_never_markup(file, padding):
-    """With the padding, the end of a chunk falls on each part of the section."""
+def test_payers_text_in_cdata_is_never_parsed_as_markup(file, padding):
+    """The padding moves the end of a chunk across each part of the CDATA section."""
     text = "<!DOCTYPE html> </CstmrPmtStsRpt>"
     content = (
         f"<Document><BkToCstmrStmt>{' ' * padding}<Nm><![CDATA[{text}]]></Nm></BkToCstmrStmt></Document>"

@@ -85,7 +85,9 @@ def test_a_statement_is_read_in_every_wrapping(read, content):
         ("C0,35NINTNONREF", "interest", "interest", 35),
     ],
 )
-def test_an_entry_has_the_sign_and_kind_of_its_marks(lines, movement, narrative, kind, amount):
+def test_sign_and_kind_follow_the_debit_credit_mark_and_transaction_code(
+    lines, movement, narrative, kind, amount
+):
     [line] = lines(f":61:2612181218{movement}", f":86:{narrative}")
     assert (line.kind.value, line.shown[0]) == (kind, amount)
 
@@ -160,13 +162,13 @@ def test_the_account_is_found_however_the_bank_writes_it(tmp_path, written):
         ((CREDIT, f":86:/EREF/{BUYERS}/REMI/{A} {BUYERS}"), ""),
     ],
 )
-def test_the_payer_has_the_only_iban_that_the_bank_shows_and_is_not_ours(lines, fields, payer):
+def test_payer_account_is_the_only_counterparty_iban_in_the_entry(lines, fields, payer):
     [line] = lines(*fields)
     assert (line.bank_reference, line.payer.account) == (A, payer)
 
 
 @pytest.mark.parametrize(("shown", "payer"), [(OURS, ""), (f"{OURS} {BUYERS}", BUYERS)])
-def test_our_iban_is_no_payer_if_the_profile_has_the_domestic_number(read, shown, payer):
+def test_our_iban_is_not_the_payer_if_configured_by_domestic_number(read, shown, payer):
     [(_, entry), _] = read(mt940("0", "0", CREDIT, shown, f":86:{A}"))
     [line] = explain(entry, OURS[-10:], Known(), Rules(ReferenceFinder([]), {OURS[-10:]}))
     assert line.payer.account == payer
@@ -204,7 +206,7 @@ def test_romanian_subfields_give_the_reference_and_the_payer(lines, narrative):
     ],
     ids=["after the bank's", "before the bank's", "plain text"],
 )
-def test_a_plus_in_the_payers_text_chooses_no_account(lines, narrative):
+def test_subfield_separator_in_the_payers_text_cannot_set_the_payer_account(lines, narrative):
     [line] = lines(CREDIT, f":86:{narrative}")
     assert line.bank_reference == A
     assert line.payer.account == ""
@@ -243,7 +245,7 @@ def test_one_odd_line_does_not_refuse_the_statement(read, content):
         ("?20SVWZ+for orders ACME-100001?217", "for orders ACME-1000017"),
     ],
 )
-def test_a_subfield_may_or_may_not_end_a_reference(lines, subfields, reference):
+def test_reference_is_found_within_or_across_subfields(lines, subfields, reference):
     [line] = lines(CREDIT, f":86:166{subfields}")
     assert line.bank_reference == reference
 

@@ -1,4 +1,4 @@
-"""The rules for when a payment may be cancelled, how long a debit is awaited, and whose account it names."""
+"""When a payment may be cancelled, how long a debit is awaited, and whether it names the payee's account."""
 
 from datetime import UTC, date, datetime
 
@@ -22,7 +22,9 @@ SENT = "DE89370400440532013000"
         ("2027-03-24", "2027-03-24", "2027-04-01"),
     ],
 )
-def test_three_business_days_pass_after_both_days(execution_day, handed_over_on, first_day):
+def test_cancellation_waits_three_business_days_after_execution_and_submission(
+    execution_day, handed_over_on, first_day
+):
     found = first_day_to_cancel(
         TARGET,
         execution_day=date.fromisoformat(execution_day),
@@ -62,7 +64,7 @@ def test_debit_is_awaited_for_one_business_day(received_at, until):
         (SENT, ""),
     ],
 )
-def test_account_in_another_form_is_the_same(shown, sent):
+def test_same_account_in_another_notation_is_recognised(shown, sent):
     assert not is_other_account(shown, sent)
 
 
@@ -77,5 +79,5 @@ def test_account_in_another_form_is_the_same(shown, sent):
         ("12345678", "87654321"),
     ],
 )
-def test_other_account_is_recognised(shown, sent):
+def test_different_account_is_recognised_as_different(shown, sent):
     assert is_other_account(shown, sent)

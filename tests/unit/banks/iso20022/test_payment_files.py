@@ -1,4 +1,4 @@
-"""Payment files fit the official schema, say what was decided, and can be read back."""
+"""Payment files are valid against the official schema, contain the decided payments, and can be read back."""
 
 import re
 import tomllib
@@ -61,7 +61,7 @@ def written(request):
     "terms",
     [TERMS, Payments(initiating_party="A", service_level=None, characters="any", batch_booking=False)],
 )
-def test_a_file_fits_the_official_schema(written, tmp_path, terms, instant):
+def test_payment_file_is_valid_against_the_official_schema(written, tmp_path, terms, instant):
     file = PaymentFile(
         message_id=FILE.message_id,
         created_at=FILE.created_at,
@@ -98,18 +98,18 @@ def test_payment_file_is_reproducible_and_lists_its_payments(tmp_path: Path) -> 
     ]
 
 
-def test_names_are_written_as_every_bank_of_sepa_reads_them() -> None:
+def test_names_are_converted_to_the_sepa_character_set() -> None:
     assert sepa_text("Ærø  Straße_1 “é”") == "Aero Strasse-1 e"
 
 
-def test_an_iban_is_known_by_its_check_digits() -> None:
+def test_iban_is_validated_by_its_check_digits() -> None:
     assert is_iban("DE02 1203 0000 0000 2020 51")
     assert not is_iban("DE03120300000000202051")
     assert not is_iban("1234567890")
 
 
 @pytest.mark.parametrize(("country", "has_qr_ibans"), [("CH", True), ("LI", True), ("HR", False)])
-def test_a_qr_iban_is_known_by_its_country_and_bank_number(country, has_qr_ibans):
+def test_qr_iban_is_recognised_by_its_country_and_bank_number(country, has_qr_ibans):
     accounts = [f"{bank_number}000000012345" for bank_number in (29999, 30000, 31999, 32000)]
     found = [is_qr_iban(f"{country}{check_digits(country, account)}{account}") for account in accounts]
     assert found == [False, has_qr_ibans, has_qr_ibans, False]
@@ -248,7 +248,7 @@ def test_the_customer_id_has_its_scheme_and_issuer(written, scheme, element, in_
     assert written(FILE, WITH_ADDRESS.model_copy(update=options)).count(expected) == 1 + in_debtor
 
 
-def test_the_local_instrument_belongs_to_the_profiles_own_service_level(written):
+def test_local_instrument_is_written_only_for_the_profiles_default_service_level(written):
     terms = TERMS.model_copy(update={"local_instrument": "X1", "local_instrument_is_proprietary": True})
     assert "<LclInstrm><Prtry>X1</Prtry></LclInstrm>" in written(FILE, terms)
     assert "LclInstrm" not in written(replace(FILE, service_level="NURG"), terms)
@@ -291,7 +291,7 @@ def test_a_profile_with_an_unusable_option_is_refused(tmp_path, before, added, m
     ("account", "keys"),
     [(OURS, []), (SWISS.account, ["accounts.0.bic"]), ("NL91ABNA0417164300", ["payments.umlauts"])],
 )
-def test_a_profile_warns_of_what_the_bank_may_not_accept(tmp_path, account, keys):
+def test_profile_warns_of_settings_that_the_bank_may_reject(tmp_path, account, keys):
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, account))
     assert [warning.partition(":")[0] for warning in read_profile(tmp_path / "bank.toml").warnings()] == keys
 
@@ -313,12 +313,11 @@ def test_a_profile_warns_if_domestic_names_need_another_script(tmp_path, account
     profile = PROFILE.replace(OURS, "1234").replace('currency = "EUR"', account).replace("[folders]", terms)
     (tmp_path / "bank.toml").write_text(profile)
     warnings = [*read_profile(tmp_path / "bank.toml").warnings()]
-    assert [warning.startswith("payments.characters:") and script in warning for warning in warnings] == [
-        True
-    ] * bool(script)
+    matches = [warning.startswith("payments.characters:") and script in warning for warning in warnings]
+    assert matches == ([True] if script else [])
 
 
-def test_the_chinese_example_keeps_names(written):
+def test_chinese_example_profile_does_not_transliterate_names(written):
     profile = read_profile(Path(__file__).parents[4] / "examples" / "banks" / "china.toml")
     payee = Payee("张三", "6222020200112345678", "102100099996", "CN")
     content = written(routed([payee], profile.accounts[0], profile.payments), profile.payments)
@@ -371,7 +370,7 @@ def test_a_profile_warns_of_national_rules_for_addresses(iban, currency, terms, 
     assert [warning.partition(":")[0] for warning in warnings] == [f"payments.{key}" for key in keys]
 
 
-def test_the_remedy_for_swiss_banks_pays_nobody_without_an_address(written):
+def test_swiss_profile_that_requires_addresses_refuses_a_payee_without_one(written):
     profile = national_profile(SWISS.account, "CHF", require_domestic_addresses=True)
     [account] = profile.accounts
     assert choose_route(SWISS, 100, account, profile.payments) == UnwritableTransfer("BE04")

@@ -1,4 +1,4 @@
-"""What a profile asks of payees, and what it therefore offers them."""
+"""The payee data that a profile requires, and the payees that it can therefore pay."""
 
 from dataclasses import replace
 from datetime import UTC, date, datetime, time
@@ -49,7 +49,7 @@ def test_sepa_payments_need_no_domestic_address():
 
 
 @pytest.mark.parametrize("name", ["山田 太郎", "曾乐", "محمد", "Acme 株式会社"])
-def test_a_profile_can_refuse_to_guess_how_a_name_is_read(name):
+def test_name_with_an_ambiguous_transliteration_is_refused_if_guessing_is_off(name):
     payee = replace(AMERICAN, name=name)
     assert route(example("us", guess_readings=False), payee) == UnwritableTransfer("BE22")
     assert isinstance(route(example("us", guess_readings=True), payee), Route)
@@ -57,7 +57,7 @@ def test_a_profile_can_refuse_to_guess_how_a_name_is_read(name):
 
 
 @pytest.mark.parametrize("name", ["Mª Núñez", "Иван Петров", "Νίκος"])
-def test_alphabets_are_transliterated_without_a_guess(name):
+def test_alphabetic_names_are_transliterated_even_if_guessing_is_off(name):
     assert isinstance(route(example("us", guess_readings=False), replace(AMERICAN, name=name)), Route)
 
 

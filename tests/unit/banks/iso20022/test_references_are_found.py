@@ -1,4 +1,4 @@
-"""A reference is found where the payer wrote it; where two could be meant, none is."""
+"""A payment reference is found wherever the payer wrote it. An ambiguous one is not used."""
 
 from dataclasses import replace
 from random import Random
@@ -60,7 +60,7 @@ def test_german_bank_tags_are_not_part_of_the_payers_text() -> None:
     assert payer_text("EREF+NOTPROVIDED SVWZ+ACME-1 IBAN: DE02") == "ACME-1"
 
 
-def test_lines_that_were_cut_when_full_go_on_without_a_blank() -> None:
+def test_full_length_remittance_lines_are_joined_without_a_space() -> None:
     assert text_of(["a" * 35, "b"]) == "a" * 35 + "b"
     assert text_of(["a" * 34, "b"]) == "a" * 34 + " b"
 
@@ -115,7 +115,7 @@ def test_a_retyped_reference_is_found(patterns, lines, reference):
         ("ACME-[0-9]{6}", ["RF18 5390 0754 7034 12"]),
     ],
 )
-def test_a_doubtful_text_is_published_as_it_is(pattern, lines):
+def test_text_with_an_ambiguous_reference_is_published_unchanged(pattern, lines):
     assert ReferenceFinder([pattern]).find(ENTRY, Detail(text=tuple(lines))) == text_of(lines)
 
 
@@ -133,7 +133,7 @@ def test_a_repeated_entry_is_recognised_although_its_reference_was_respelled():
 
 @pytest.mark.parametrize("separator", [" ", "-"])
 def test_every_reference_in_groups_of_four_is_found_among_words(separator):
-    """Some of them have a beginning with valid check digits."""
+    """Some references have a prefix that has valid check digits too."""
     for number in range(1_000):
         reference = rf(f"ACME{number:08d}")
         text = f"Order {separator.join(wrap(reference, 4))}, thank you"
@@ -141,7 +141,7 @@ def test_every_reference_in_groups_of_four_is_found_among_words(separator):
 
 
 @pytest.mark.release
-def test_of_10_000_references_among_words_each_is_read_and_none_as_another(tmp_path):
+def test_10_000_references_in_free_text_are_each_read_correctly(tmp_path):
     random = Random(1)  # noqa: S311 - test data
     finder = ReferenceFinder([])
     bodies = [f"ACME{n:05d}" + "".join(random.choices("0123ABCXYZ", k=n % 13)) for n in range(10_000)]
@@ -165,5 +165,5 @@ def test_of_10_000_references_among_words_each_is_read_and_none_as_another(tmp_p
         (" ".join(f"ACME{number:06d}" for number in range(65)), ()),
     ],
 )
-def test_other_readings_cut_no_number_and_are_all_or_none(text, others):
+def test_alternative_references_are_neither_cut_short_nor_partly_listed(text, others):
     assert ReferenceFinder(["ACME[0-9]{6}"]).find_others("", ENTRY, Detail(information=text)) == others

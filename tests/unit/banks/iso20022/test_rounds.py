@@ -13,8 +13,8 @@ from infra.crypto.encryption import DecryptionFailed
 
 
 @pytest.mark.parametrize("failure", [OSError("disk full"), DecryptionFailed("the old key is missing")])
-def test_a_round_that_fails_is_done_again(failure: Exception) -> None:
-    """A payee's old key may be missing, and statements are read all the same."""
+def test_failed_loop_iteration_is_retried(failure: Exception) -> None:
+    """For example, the old key of a payee's data may be missing, and statements must still be read."""
     stopping = threading.Event()
     rounds = []
 

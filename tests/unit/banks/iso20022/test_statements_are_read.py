@@ -31,7 +31,7 @@ def read(file: Path, content: bytes) -> tuple[Statement, list[Entry]]:
 
 
 @pytest.mark.parametrize("version", [2, 4, 6, 8, 10])
-def test_versions_agree(file: Path, version: int) -> None:
+def test_all_camt_053_versions_give_the_same_statement(file: Path, version: int) -> None:
     statement, [entry] = read(file, iso.statement([CREDIT], "1.00", "13.50", version=version))
     assert kind_of(file) == (MessageKind.STATEMENT, "M-1")
     assert (statement.account, statement.currency) == (iso.OURS, "EUR")
@@ -64,13 +64,13 @@ def test_pages_begin_and_end_with_interim_balances(file: Path) -> None:
     assert (second.opening_minor, second.closing_minor) == (200, 300)
 
 
-def test_a_span_up_to_midnight_does_not_reach_into_the_next_day(file: Path) -> None:
+def test_period_that_ends_at_midnight_excludes_the_next_day(file: Path) -> None:
     span = "<FrToDt><FrDtTm>2026-12-17T00:00:00</FrDtTm><ToDtTm>2026-12-18T00:00:00</ToDtTm></FrToDt>"
     statement, _ = read(file, iso.statement([], pages=span))
     assert (statement.first_day, statement.last_day) == (date(2026, 12, 17), date(2026, 12, 17))
 
 
-def test_an_overdrawn_balance_is_negative_and_zeros_behind_the_cent_are_nothing(file: Path) -> None:
+def test_negative_balances_and_trailing_zeros_are_parsed(file: Path) -> None:
     statement, [entry] = read(file, iso.statement([iso.Entry("3.50000")], "-2.00", "1.500"))
     assert (statement.opening_minor, statement.closing_minor, entry.amount_minor) == (-200, 150, 350)
 
@@ -91,7 +91,7 @@ def test_an_overdrawn_balance_is_negative_and_zeros_behind_the_cent_are_nothing(
         (b"<Document><BkToCstmrStmt><GrpHdr/></BkToCstmrStmt></Document>", "no statement"),
     ],
 )
-def test_what_can_not_be_booked_is_refused_by_line_and_element(
+def test_malformed_statement_is_refused_with_line_and_element(
     file: Path, content: bytes, sentence: str
 ) -> None:
     file.write_bytes(content)
@@ -101,19 +101,19 @@ def test_what_can_not_be_booked_is_refused_by_line_and_element(
 
 
 @pytest.mark.parametrize("between", [b"<!-- cents -->", b"<?cents?>", b"<![CDATA[]]>"])
-def test_amount_is_an_integer_whatever_its_middle_contains(file: Path, between: bytes) -> None:
+def test_amount_split_by_xml_comments_or_cdata_is_read_whole(file: Path, between: bytes) -> None:
     content = iso.statement([iso.Entry("1000.00")]).replace(b">1000.00<", b">10" + between + b"00.00<")
     _, [entry] = read(file, content)
     assert entry.amount_minor == 100_000
 
 
-def test_a_time_that_no_calendar_has_is_noon_of_its_day() -> None:
-    """Some programs write their empty time with the zone of their machine."""
+def test_out_of_range_booking_time_falls_back_to_noon() -> None:
+    """Some programs write an empty time as year 1 in their machine's time zone."""
     assert booked_at(date(1, 1, 1), "0001-01-01T00:00:00+01:00") == datetime(1, 1, 1, 12, tzinfo=UTC)
 
 
 @given(position=st.integers(0, 2000), bit=st.integers(0, 7))
-def test_a_flipped_bit_never_makes_an_amount_that_is_not_in_the_file(
+def test_flipped_bit_never_yields_an_amount_absent_from_the_file(
     tmp_path_factory: pytest.TempPathFactory, position: int, bit: int
 ) -> None:
     content = bytearray(iso.statement([CREDIT]))
@@ -127,8 +127,8 @@ def test_a_flipped_bit_never_makes_an_amount_that_is_not_in_the_file(
     assert all(str(entry.amount_minor).encode() in written for entry in entries)
 
 
-def test_money_of_another_currency_is_never_the_accounts(file: Path) -> None:
-    """Many a notification names the currency of its entries alone."""
+def test_entry_in_another_currency_than_the_account_is_refused(file: Path) -> None:
+    """Many notifications state the currency only on their entries."""
     (file.parent / "bank.toml").write_text(PROFILE)
     profile = read_profile(file.parent / "bank.toml")
     for currency in ("EUR", "JPY"):

@@ -62,14 +62,14 @@ def outcomes(report):
         ({}, (None, None)),
     ],
 )
-def test_the_most_specific_status_applies(read, report, expected):
+def test_payment_gets_its_most_specific_status(read, report, expected):
     [parsed] = read(status_report("HF-1", **report))
     assert outcomes(parsed) == expected
 
 
 @pytest.mark.parametrize("level", ["group", "part", "payments"])
 @pytest.mark.parametrize("code", ["RVNM", "RVMC", "RVNA", "RVCM", "PATC", "PDNG", "PART", "WHAT"])
-def test_only_known_accepting_codes_accept(read, level, code):
+def test_pending_or_unknown_status_code_holds_the_payment(read, level, code):
     [parsed] = read(status_report("HF-1", **{level: [("a", code)] if level == "payments" else code}))
     assert payment_statuses(parsed, ["a"])["a"].hold_reason.startswith(f"{code} (")
 
@@ -80,7 +80,7 @@ def test_a_duplicate_is_recognised_among_several_reasons(read):
     assert outcomes(parsed) == (HELD, HELD)
 
 
-def test_a_list_with_fewer_rejections_than_the_bank_counts_accepts_nothing(read):
+def test_unlisted_payment_is_held_if_the_report_omits_counted_rejections(read):
     count = b"</GrpSts><NbOfTxsPerSts><DtldNbOfTxs>2</DtldNbOfTxs><DtldSts>RJCT</DtldSts></NbOfTxsPerSts>"
     [parsed] = read(status_report("HF-1", "PART", payments=[("a", "RJCT")]).replace(b"</GrpSts>", count))
     assert outcomes(parsed) == (REJECTED, HELD)

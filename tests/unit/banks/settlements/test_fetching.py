@@ -173,7 +173,7 @@ def test_amounts_keep_their_value_in_every_currency(provider, currency, minor):
 
 
 @pytest.mark.parametrize("fault", ["a failure in mid-list", "a missing transaction"])
-def test_an_incomplete_payout_is_not_written_and_holds_up_no_other(provider, fault):
+def test_incomplete_payout_is_not_written_and_blocks_no_other(provider, fault):
     first_payout(provider)
     payout(provider, "po_2", transaction(9, "charge", 500))
     whole = [*provider.transactions["po_1"]]
@@ -189,7 +189,7 @@ def test_an_incomplete_payout_is_not_written_and_holds_up_no_other(provider, fau
     assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
 
 
-def test_a_payout_that_completes_late_is_fetched_and_a_manual_one_is_named(provider):
+def test_late_payout_is_fetched_once_complete_and_manual_payout_is_reported(provider):
     late = payout(provider, "po_1", transaction(1, "charge", 100), created=NOW - 9 * 86_400)
     late["reconciliation_status"] = "in_progress"
     payout(provider, "po_2", transaction(2, "charge", 100))
@@ -203,7 +203,7 @@ def test_a_payout_that_completes_late_is_fetched_and_a_manual_one_is_named(provi
 
 
 @pytest.mark.parametrize(("key", "cause"), [("rk_wrong", "refuses the key"), ("sk_test_1", "read-only")])
-def test_a_failing_fetch_ages_until_one_succeeds(provider, key, cause):
+def test_fetch_age_metric_grows_until_a_fetch_succeeds(provider, key, cause):
     def age(now):
         report_fetches(provider.incoming, now)
         return REGISTRY.get_sample_value("holdfast_provider_fetch_age_seconds", {"provider": "acme"})
@@ -226,7 +226,7 @@ def batch(provider, number):
     )
 
 
-def test_adyens_batches_are_fetched_by_rising_number_and_a_gap_is_reported(provider):
+def test_adyen_batches_are_fetched_in_order_and_gaps_are_reported(provider):
     assert provider.fetch(ADYEN)[:2] == (1, [])
     for number in (6, 7, 9):
         batch(provider, number)
@@ -242,7 +242,7 @@ def test_adyens_batches_are_fetched_by_rising_number_and_a_gap_is_reported(provi
     assert provider.fetch(ADYEN)[:2] == (0, ["acme_8.csv"])
 
 
-def test_an_empty_report_of_adyen_holds_up_no_later_one(provider):
+def test_empty_adyen_report_does_not_block_later_reports(provider):
     provider.reports["settlement_detail_report_batch_7.csv"] = ""
     batch(provider, 8)
     code, files, output = provider.fetch(ADYEN)
@@ -261,7 +261,7 @@ def test_an_automatic_payout_that_is_not_itemised_is_an_error(provider, state, d
     assert "po_2 has failed" in output
 
 
-def test_an_earlier_first_day_is_honoured_until_a_run_succeeds(provider):
+def test_earlier_start_date_applies_until_a_fetch_succeeds(provider):
     first_payout(provider)["created"] = NOW - 90 * 86_400
     assert provider.fetch((*STRIPE[:-1], f"{datetime.now(UTC):%F}"))[:2] == (0, [])
     provider.failures["txn_1"] = [400]
@@ -269,7 +269,7 @@ def test_an_earlier_first_day_is_honoured_until_a_run_succeeds(provider):
     assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
 
 
-def test_production_takes_only_live_payouts(provider, monkeypatch):
+def test_production_refuses_test_mode_payouts(provider, monkeypatch):
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
     test_payout = first_payout(provider)
     code, files, output = provider.fetch(STRIPE)
@@ -281,7 +281,7 @@ def test_production_takes_only_live_payouts(provider, monkeypatch):
 
 
 @pytest.mark.parametrize("permission", ["rak_charge_read", "charge_read"])
-def test_a_missing_permission_is_named_without_the_key(provider, permission):
+def test_missing_permission_is_reported_without_revealing_the_api_key(provider, permission):
     first_payout(provider)
     provider.message = f"The key '{KEY}' of 'acct_1' lacks the '{permission}' permission."
     provider.failures["txn_1"] = [403]

@@ -1,4 +1,4 @@
-"""Providers' reports read as the right lines however they were saved, or are refused with the cause."""
+"""A provider's report gives the same lines however it was saved, or is refused with the cause."""
 
 import csv
 import io
@@ -71,7 +71,7 @@ def test_a_layout_loads_each_column_that_it_names(layout):
 
 
 @EACH_LAYOUT
-def test_a_report_without_a_required_column_is_told_what_to_export(read, layout):
+def test_missing_required_column_is_refused_with_export_instructions(read, layout):
     for column in layout.required:
         report = resaved(SAMPLES[layout.format], cell=lambda cell, gone=column: "x" if cell == gone else cell)
         with pytest.raises(Unreadable, match=re.escape(f"the columns {column}: export {layout.export} with")):
@@ -223,7 +223,7 @@ def test_each_row_type_is_read_as_the_docs_say(read):
             assert opposite == (kind if kind in {"fee", "reserve"} else "other"), name
 
 
-def test_money_that_another_acquirer_paid_is_no_line(read):
+def test_payment_settled_by_another_acquirer_is_skipped(read):
     external = "Acme,AcmeShop,pi_9,o,SettledExternallyWithInfo,M9,EUR,,80.00,1,EUR,,,,,,,17\n"
     assert read(ADYEN + external) == read(ADYEN)
 
@@ -238,7 +238,7 @@ def test_money_that_another_acquirer_paid_is_no_line(read):
         ("Company Account,Merchant Account,Psp Reference,Record Type,Main Amount", "Adyen's settlement"),
     ],
 )
-def test_a_providers_other_export_is_told_which_one_to_choose(read, header, export):
+def test_wrong_export_type_is_refused_with_the_one_to_choose(read, header, export):
     with pytest.raises(Unreadable, match=f"export {export}"):
         read(f"{header}\n", "My export.csv")
 

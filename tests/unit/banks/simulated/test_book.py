@@ -89,7 +89,7 @@ def settled_amount(book: Book) -> int:
     return int(book.counts()["totals"]["settled"].get("EUR", 0))
 
 
-def test_the_same_transfer_again_gets_the_same_answer_and_moves_nothing(bank: Bank) -> None:
+def test_repeated_transfer_gets_the_same_answer_and_moves_no_money(bank: Bank) -> None:
     first = bank.book.submit(a_transfer())
     assert first.answer["state"] == "settled"
     assert bank.book.submit(a_transfer()) == first
@@ -107,9 +107,7 @@ def test_the_same_transfer_again_gets_the_same_answer_and_moves_nothing(bank: Ba
         {"destination": {"type": "iban", "iban": IBAN, "holder_name": "Somebody else"}},
     ],
 )
-def test_the_same_id_with_other_content_is_refused_and_moves_nothing(
-    bank: Bank, change: dict[str, Any]
-) -> None:
+def test_reused_transfer_id_with_other_content_is_refused(bank: Bank, change: dict[str, Any]) -> None:
     bank.book.submit(a_transfer())
     with pytest.raises(RequestRefused) as refused:
         bank.book.submit(a_transfer(**change))
@@ -117,13 +115,13 @@ def test_the_same_id_with_other_content_is_refused_and_moves_nothing(
     assert settled_amount(bank.book) == 1_250
 
 
-def test_the_same_iban_in_groups_of_four_is_the_same_content(bank: Bank) -> None:
+def test_repeated_transfer_with_a_spaced_iban_is_not_a_conflict(bank: Bank) -> None:
     bank.book.submit(a_transfer())
     grouped = {"type": "iban", "iban": "DE89 3704 0044 0532 0130 00", "holder_name": "Seller"}
     assert bank.book.submit(a_transfer(destination=grouped)).answer["state"] == "settled"
 
 
-def test_of_many_threads_with_one_transfer_exactly_one_moves_money(bank: Bank) -> None:
+def test_concurrent_submissions_of_one_transfer_move_money_once(bank: Bank) -> None:
     threads = 16
     barrier = threading.Barrier(threads)
 
@@ -138,7 +136,7 @@ def test_of_many_threads_with_one_transfer_exactly_one_moves_money(bank: Bank) -
     assert bank.book.counts()["entries"]["transfer_settled"] == 1
 
 
-def test_after_a_restart_everything_is_known_and_nothing_moves_again(bank: Bank) -> None:
+def test_restart_keeps_all_transfers_and_repeats_move_no_money(bank: Bank) -> None:
     bank.book.submit(a_transfer("e-1"))
     bank.book.behave(BehaviourRequest(behaviour=Behaviour.REJECT, destination="d-2"))
     bank.book.submit(a_transfer("e-2", destination_id="d-2"))
@@ -155,7 +153,7 @@ def test_after_a_restart_everything_is_known_and_nothing_moves_again(bank: Bank)
         book.submit(a_transfer("e-1", amount=1))
 
 
-def test_transfer_unknown_to_the_bank_is_distinguished(bank: Bank) -> None:
+def test_query_for_an_unknown_transfer_answers_never_seen(bank: Bank) -> None:
     with pytest.raises(RequestRefused) as refused:
         bank.book.find("e-none")
     assert refused.value.status == HTTPStatus.NOT_FOUND
@@ -199,7 +197,7 @@ def test_returned_transfer_was_settled_first_and_is_listed_in_returns(bank: Bank
     assert book.counts()["totals"]["returned"] == {"EUR": 2_500}
 
 
-def test_a_transfer_that_is_never_answered_was_made_all_the_same(bank: Bank) -> None:
+def test_unanswered_transfer_is_still_executed_once(bank: Bank) -> None:
     bank.book.behave(BehaviourRequest(behaviour=Behaviour.TIME_OUT_AFTER_ACCEPTING))
     assert not bank.book.submit(a_transfer()).answered
     again = bank.book.submit(a_transfer())
@@ -238,7 +236,7 @@ def test_a_new_journal_never_repeats_the_statement_lines_of_an_old_one(bank: Ban
     other.journal.close()
 
 
-def test_credits_with_a_key_are_booked_once(bank: Bank) -> None:
+def test_credits_with_an_idempotency_key_are_booked_once(bank: Bank) -> None:
     lines = bank.book.credit([a_credit(), a_credit("RF-2")], "key")
     assert bank.book.credit([a_credit(), a_credit("RF-2")], "key") == lines
     assert bank.restart().credit([a_credit(), a_credit("RF-2")], "key") == lines
@@ -248,7 +246,7 @@ def test_credits_with_a_key_are_booked_once(bank: Bank) -> None:
     assert refused.value.status == HTTPStatus.UNPROCESSABLE_ENTITY
 
 
-def test_no_more_is_reversed_than_was_credited(bank: Bank) -> None:
+def test_reversals_cannot_exceed_the_credited_amount(bank: Bank) -> None:
     bank.book.credit([a_credit(amount=500)])
     with pytest.raises(RequestRefused) as refused:
         bank.book.debit([a_debit(amount=300), a_debit(amount=201)])
@@ -259,7 +257,7 @@ def test_no_more_is_reversed_than_was_credited(bank: Bank) -> None:
         bank.restart().debit([a_debit(amount=1)])
 
 
-def test_lines_stay_to_be_published_until_they_are_marked_and_kinds_are_not_mixed(bank: Bank) -> None:
+def test_entries_stay_queued_until_published_in_batches_of_one_kind(bank: Bank) -> None:
     stopping = threading.Event()
     credited = bank.book.credit([a_credit(), a_credit()])
     debited = bank.book.debit([a_debit()])
@@ -280,15 +278,15 @@ def test_lines_stay_to_be_published_until_they_are_marked_and_kinds_are_not_mixe
     assert bank.restart().unpublished == 0
 
 
-def test_statements_of_an_account_follow_each_other_also_through_a_restart(bank: Bank) -> None:
-    """Each begins where the one before ended, and its lines name it."""
-    on_it = {"account": "DE 1"}
-    bank.book.credit([a_credit().model_copy(update=on_it), a_credit("RF-2")])
+def test_consecutive_statements_are_continuous_across_a_restart(bank: Bank) -> None:
+    """Each statement opens with the previous closing balance, and its entries carry its id."""
+    on_account = {"account": "DE 1"}
+    bank.book.credit([a_credit().model_copy(update=on_account), a_credit("RF-2")])
     [first] = bank.book.close_statements(StatementRequest(account="de1"))
     assert (first["opening"], first["closing"], first["entries"]) == (0, 500, 1), "one line is on no account"
     bank.restart()
-    bank.book.credit([a_credit("RF-3", 70).model_copy(update=on_it)])
-    bank.book.debit([a_debit("RF-3", 30).model_copy(update=on_it)])
+    bank.book.credit([a_credit("RF-3", 70).model_copy(update=on_account)])
+    bank.book.debit([a_debit("RF-3", 30).model_copy(update=on_account)])
     [second] = bank.book.close_statements(StatementRequest(account="DE1"))
     assert (second["opening"], second["closing"], second["credits"], second["debits"]) == (500, 540, 70, 30)
     emitted: dict[str, dict[str, BankEvent]] = {}
@@ -300,8 +298,8 @@ def test_statements_of_an_account_follow_each_other_also_through_a_restart(bank:
     first_id = first["statement_id"]
     other = second["statement_id"]
     assert [event.data.get("statement_id") for event in lines] == [first_id, None, other, other]
-    [of_nothing] = bank.book.close_statements(StatementRequest(account="other", currency="JPY"))
-    assert (of_nothing["currency"], of_nothing["closing"]) == ("JPY", 0)
+    [empty_statement] = bank.book.close_statements(StatementRequest(account="other", currency="JPY"))
+    assert (empty_statement["currency"], empty_statement["closing"]) == ("JPY", 0)
 
 
 def test_entry_is_republished_if_its_statement_closes_during_publishing(bank: Bank) -> None:

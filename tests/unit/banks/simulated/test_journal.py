@@ -24,7 +24,7 @@ def _kinds(folder: Path) -> list[str]:
         journal.close()
 
 
-def test_what_was_appended_is_there_for_the_next_process_in_order(tmp_path: Path) -> None:
+def test_appended_entries_are_replayed_in_order_after_a_restart(tmp_path: Path) -> None:
     journal = _opened(tmp_path)
     journal.append([{"kind": "a"}, {"kind": "b"}])
     journal.append([{"kind": "c"}])
@@ -40,7 +40,7 @@ def test_what_was_appended_is_there_for_the_next_process_in_order(tmp_path: Path
 
 @pytest.mark.parametrize("kept_bytes", [1, 10, -2, -1])
 def test_a_line_cut_short_by_a_crash_is_dropped_whole(tmp_path: Path, kept_bytes: int) -> None:
-    """Entries that became true together are lost together: none of them was answered for."""
+    """Entries that were appended together are lost together: none of them was acknowledged."""
     journal = _opened(tmp_path)
     journal.append([{"kind": "kept"}])
     whole = journal.path.read_bytes()
@@ -81,14 +81,14 @@ def test_damage_before_the_last_line_stops_the_start_and_names_the_line(tmp_path
 
 
 def test_a_second_process_on_the_same_journal_is_refused(tmp_path: Path) -> None:
-    """Two memories of one bank would each move the same money."""
+    """Two processes with separate state would each move the same money."""
     journal = _opened(tmp_path)
     with pytest.raises(CannotStart, match="another bank"):
         Journal(tmp_path)
     journal.close()
 
 
-def test_after_a_write_that_failed_nothing_more_is_accepted(
+def test_journal_refuses_appends_after_a_failed_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     journal = _opened(tmp_path)

@@ -1,4 +1,4 @@
-"""What the bank refuses, and that its refusal names the field."""
+"""The simulated bank refuses an invalid request and names the invalid field."""
 
 import hashlib
 import json
@@ -44,7 +44,7 @@ def refusal(kind: Any, document: object) -> dict[str, str]:
         ("extra", 1),
     ],
 )
-def test_a_wrong_field_of_a_transfer_is_named(field: str, value: object) -> None:
+def test_invalid_transfer_is_refused_with_the_field_name(field: str, value: object) -> None:
     assert refusal(TRANSFER, {**TRANSFER_JSON, field: value})["field"] == field
 
 
@@ -64,12 +64,12 @@ def test_a_transfer_without_an_address_keeps_its_stored_content_hash() -> None:
 @pytest.mark.parametrize(
     ("address", "field"), [({"country": "CH"}, "town"), ({"town": "Bern", "country": "XX"}, "country")]
 )
-def test_a_wrong_field_of_an_address_is_named(address: dict[str, str], field: str) -> None:
+def test_invalid_address_is_refused_with_the_field_name(address: dict[str, str], field: str) -> None:
     body = refusal(TRANSFER, {**TRANSFER_JSON, "creditor_address": address})
     assert body["field"] == f"creditor_address.{field}"
 
 
-def test_a_wrong_iban_is_named_and_not_repeated() -> None:
+def test_invalid_iban_is_refused_without_echoing_it() -> None:
     destination = {"type": "iban", "iban": "DE00370400440532013000", "holder_name": "S"}
     body = refusal(TRANSFER, {**TRANSFER_JSON, "destination": destination})
     assert body["field"].endswith("iban")
@@ -77,17 +77,17 @@ def test_a_wrong_iban_is_named_and_not_repeated() -> None:
 
 
 @pytest.mark.parametrize("missing", sorted(TRANSFER_JSON))
-def test_a_missing_field_of_a_transfer_is_named(missing: str) -> None:
+def test_incomplete_transfer_is_refused_with_the_missing_field(missing: str) -> None:
     assert refusal(TRANSFER, {k: v for k, v in TRANSFER_JSON.items() if k != missing})["field"] == missing
 
 
-def test_a_credit_in_a_list_is_named_by_its_place() -> None:
+def test_invalid_list_item_is_refused_with_its_index() -> None:
     assert refusal(CREDITS, [CREDIT_JSON, {**CREDIT_JSON, "amount": 0}])["field"] == "1.amount"
     assert refusal(DEBITS, [{**CREDIT_JSON, "reason": "\n"}])["field"] == "0.reason"
 
 
 @pytest.mark.parametrize("document", [[], {}, [CREDIT_JSON] * 10_001, b"", b"[", b"\xff", b"null"])
-def test_what_is_no_list_of_credits_is_refused(document: object) -> None:
+def test_body_that_is_not_a_list_of_credits_is_refused(document: object) -> None:
     assert refusal(CREDITS, document)["field"] == "body"
 
 
@@ -101,7 +101,7 @@ def test_what_is_no_list_of_credits_is_refused(document: object) -> None:
         ({}, "behaviour"),
     ],
 )
-def test_a_wrong_behaviour_is_named(change: dict[str, object], field: str) -> None:
+def test_invalid_behaviour_is_refused_with_the_field_name(change: dict[str, object], field: str) -> None:
     assert refusal(BEHAVIOUR, change)["field"] == field
 
 
