@@ -72,7 +72,7 @@ def test_a_buyers_unpaid_orders_include_those_charged_back(connection):
         ("cancelled: acme 1007, acme 30", set()),
     ],
 )
-def test_a_text_quotes_unpaid_orders_with_and_without_punctuation(connection, quoting, orders):
+def test_unpaid_orders_quoted_in_a_text_are_found_despite_punctuation(connection, quoting, orders):
     assert find_orders(connection, quoted_orders_sql("c", "p"), quoting=quoting) == orders
 
 

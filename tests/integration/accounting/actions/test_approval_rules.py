@@ -70,7 +70,7 @@ def test_both_spellings_of_a_command_share_one_policy_and_one_proposal(house, ha
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
     _, *arguments = claim(shop, seller, 200_000, "c-1")
-    new, old = (house.ada(word, *arguments, "--json").json for word in ("clawback", "claim"))
+    new, old = (house.ada(spelling, *arguments, "--json").json for spelling in ("clawback", "claim"))
     assert new == old
     number = str(new["proposal"])
     assert house.ben("proposal", "show", number, "--json").json["command"] == "claim add"
@@ -78,8 +78,8 @@ def test_both_spellings_of_a_command_share_one_policy_and_one_proposal(house, ha
     assert house.ben("proposal", "approve", number).exit_code == 0
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 1
 
-    for word, kind, amount in (("limit", "clawbacks", 900_000), ("bound", "claims", 950_000)):
-        raised = house.ada(word, "set", kind, "--amount", str(amount), "--currency", "CNY", "--json").json
+    for spelling, kind, amount in (("limit", "clawbacks", 900_000), ("bound", "claims", 950_000)):
+        raised = house.ada(spelling, "set", kind, "--amount", str(amount), "--currency", "CNY", "--json").json
         assert raised["state"] == "proposed"
         done = house.ben("proposal", "approve", str(raised["proposal"]), "--json").json
         assert (done["kind"], done["amount"]) == ("claims", amount)
@@ -103,7 +103,7 @@ def test_approving_a_proposed_rejection_rejects_the_payout(house, harness):
     assert harness.value("SELECT state FROM shop_payouts WHERE shop_id = :s", s=shop) == "rejected"
 
 
-def test_the_owner_is_not_advised_as_an_operator_and_is_warned_of(house, harness):
+def test_adding_the_database_owner_as_an_operator_gives_a_warning(house, harness):
     def operators():
         with database_engine(house.owner.url) as engine, engine.connect() as connection:
             [found] = merge_by_name(check_operators(connection))
@@ -179,7 +179,7 @@ def test_a_freeze_that_an_earlier_release_submitted_is_executed_alike(house, har
     assert freezes_of(harness, shop) == FREEZES
 
 
-def test_a_freeze_waits_for_a_worker_that_found_the_seller_free(staff, harness):
+def test_seller_freeze_waits_for_a_transaction_that_read_the_seller_unfrozen(staff, harness):
     shop = harness.a_shop()
     harness.released_order(shop, splits={"s": 100})
     with ThreadPoolExecutor(1) as pool:

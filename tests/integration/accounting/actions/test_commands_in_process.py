@@ -1,4 +1,4 @@
-"""What a command guarantees to whoever executes it: the command line, the console or `approvals`."""
+"""A command's guarantees, whether the command line, the console or `approvals` executes it."""
 
 from datetime import UTC, datetime
 

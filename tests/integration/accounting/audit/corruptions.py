@@ -16,7 +16,7 @@ _A_POSTING = f"(SELECT posting_id FROM postings WHERE kind = 'fee_taken' AND cau
 
 @dataclass(frozen=True)
 class Corruption:
-    """`found_by` are the checks that turn red; `named` is SQL for what the first one's sentence says."""
+    """`found_by` are the checks that fail; `named` is SQL for the id that the first one must report."""
 
     name: str
     statements: str
@@ -28,7 +28,7 @@ _A_CREDIT = """(
     SELECT CAST(min(CAST(credit_id AS text)) AS uuid) FROM bank_credits
     WHERE payment_id IS NOT NULL AND taken_minor = 0 AND assigned_payment_id IS NULL AND surplus_minor = 0
 )"""
-_ON_WORD = """(
+_ANNOUNCED_HOLD = """(
     SELECT CAST(min(CAST(hold_id AS text)) AS uuid) FROM holds JOIN payments USING (payment_id)
     WHERE is_unbacked AND charged_back_at IS NULL
 )"""
@@ -172,9 +172,9 @@ OF_THE_BOOKS: tuple[Corruption, ...] = (
     ),
     Corruption(
         "a hold called one that needed its credit",
-        f"UPDATE holds SET funding = 'confirmed' WHERE hold_id = {_ON_WORD}",
+        f"UPDATE holds SET funding = 'confirmed' WHERE hold_id = {_ANNOUNCED_HOLD}",
         ("no_release_without_credit",),
-        f"SELECT CAST({_ON_WORD} AS text)",
+        f"SELECT CAST({_ANNOUNCED_HOLD} AS text)",
     ),
     Corruption(
         "a subtotal changed",

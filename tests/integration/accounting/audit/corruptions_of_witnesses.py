@@ -2,7 +2,7 @@
 
 from tests.integration.accounting.audit.corruptions import A_HELD, Corruption
 
-# Each is told with its event and its message, as far as somebody without the senders' keys can.
+# Each also forges its event and its message, as far as is possible without the senders' keys.
 _A_PAID = """(
     SELECT payout_id FROM transfers JOIN password_attempts USING (payout_id) WHERE transfers.state = 'settled'
     ORDER BY payout_id LIMIT 1)"""

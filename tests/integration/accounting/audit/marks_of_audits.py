@@ -18,7 +18,7 @@ _EMPTY = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 
 def mark_of_now(connection: Connection, *, reads_again: timedelta = OVERLAP) -> Checkpoint:
-    """Return what an audit of this moment leaves; what is as old as `reads_again` is not read again."""
+    """Return the checkpoint of an audit at this moment. Rows older than `reads_again` are not reread."""
     newest = connection.execute(text("SELECT max(link_id) FROM chain_links")).scalar_one()
     mark = measure(connection, find_links(connection, [newest])[newest], CHECKS, read_in_full_at=None)
     assert mark is not None
@@ -29,7 +29,7 @@ def mark_of_now(connection: Connection, *, reads_again: timedelta = OVERLAP) -> 
 
 
 def mark_of_the_beginning(connection: Connection) -> Checkpoint:
-    """Return the mark of an empty ledger: everything is new since."""
+    """Return the checkpoint of an empty ledger, after which every row is new."""
     mark = mark_of_now(connection)
     return Checkpoint(
         head=mark.head,

@@ -32,12 +32,12 @@ def test_audit_resumes_from_the_signed_checkpoint(
         register_signers(connection)
         link = connection.execute(text("SELECT max(link_id) FROM chain_heads")).scalar_one()
 
-    def what_it_went_on_from() -> object:
-        said = holdfast("audit", "--json").json
-        assert {check["name"] for check in said["checks"] if not check["ok"]} == set()
-        return said["proven_before"] and said["proven_before"]["link"]
+    def resumed_from() -> object:
+        report = holdfast("audit", "--json").json
+        assert {check["name"] for check in report["checks"] if not check["ok"]} == set()
+        return report["proven_before"] and report["proven_before"]["link"]
 
-    assert [what_it_went_on_from(), what_it_went_on_from()] == [None, link]
+    assert [resumed_from(), resumed_from()] == [None, link]
     assert "skipped: what was verified" in holdfast("audit").out.splitlines()[-1]
     full = holdfast("audit", "--full", "--json").json
     assert full["proven_before"] is None
@@ -49,13 +49,13 @@ def test_audit_resumes_from_the_signed_checkpoint(
                 WHERE mark_id = (SELECT max(mark_id) FROM proven_marks)
             """)
         )
-    assert what_it_went_on_from() is None, "a mark that nobody has signed is none"
+    assert resumed_from() is None, "a mark that nobody has signed is none"
 
 
-def test_a_full_audit_goes_on_where_one_broke_off(
+def test_interrupted_full_audit_resumes_from_its_saved_progress(
     harness: Harness, holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What it rests on is signed, and lasts until one has come to its end."""
+    """The saved progress is signed, and is kept until a full audit completes."""
     with harness.engine.begin() as connection:
         ensure_own_keys(connection, harness.vault)
     harness.released_order(harness.a_shop())

@@ -1,4 +1,4 @@
-"""Each invariant of the audit holds in a rich history, and notices when one thing is broken."""
+"""Each audit invariant holds in a rich history, and fails when its data is corrupted."""
 
 import pytest
 from sqlalchemy import Engine, text
@@ -204,7 +204,7 @@ def test_every_invariant_holds_in_a_rich_history(history: Engine) -> None:
 
 
 def test_history_has_data_for_every_invariant(history: Engine) -> None:
-    """Else the test above would prove nothing."""
+    """Otherwise the test above would prove nothing."""
     with history.connect() as connection:
         assert [finding.check.name for finding in run_audit(connection) if finding.checked == 0] == []
 
@@ -214,7 +214,9 @@ def test_every_check_has_a_test_that_breaks_it() -> None:
 
 
 @pytest.mark.parametrize("name", sorted(_SABOTAGE))
-def test_the_audit_notices(history: Engine, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_audit_check_fails_when_its_data_is_corrupted(
+    history: Engine, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     # A check of balances depends on the result of `SEALED`; no other check depends on any.
     monkeypatch.setattr(
         "accounting.audit.run.CHECKS", [check for check in CHECKS if check.name in {name, SEALED}]

@@ -72,7 +72,7 @@ def fence_views(connection):
 
 
 def without_alternatives(condition):
-    """Drop each parenthesis that has an OR of its own: no key in it is certain."""
+    """Drop each parenthesis with a top-level OR, because no key in it is certain to be used."""
     groups = [""]
     for part in re.split(r"([()])", condition):
         if part == "(":

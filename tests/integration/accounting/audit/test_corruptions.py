@@ -1,8 +1,8 @@
 """
 The audit finds and names changes made with full database rights and triggers disabled.
 
-Each corruption is made on books in which everything has happened. It turns exactly the checks red that are
-about it, and the sentence of the first names the row: whether an audit reads everything, or what is new.
+Each corruption is applied to a ledger with every kind of history. Exactly the related checks fail, in a full
+and in an incremental audit, and the message of the first names the row.
 """
 
 import pytest
@@ -25,7 +25,7 @@ __all__ = ["history"]
 CORRUPTIONS = (*OF_THE_BOOKS, *OF_WITNESSES, *OF_RECORDS)
 
 
-def test_the_list_is_as_long_as_was_promised() -> None:
+def test_at_least_40_distinct_corruptions_are_tested() -> None:
     assert len({corruption.name for corruption in CORRUPTIONS}) == len(CORRUPTIONS) >= 40
 
 
@@ -43,8 +43,8 @@ def corrupt(connection, corruption):
 
 
 @pytest.mark.matrix(keep=4)
-@pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda check: check.name)
-def test_a_corruption_is_found_and_named(
+@pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda corruption: corruption.name)
+def test_audit_detects_each_corruption_and_names_the_row(
     history: Engine, full_audits: Engine, corruption: Corruption
 ) -> None:
     with full_audits.connect() as connection:

@@ -128,7 +128,7 @@ def corrupt(connection: Connection, table: str, kind: str) -> None:
     assert connection.exec_driver_sql(statement).rowcount == 1
 
 
-def test_the_history_passes(history: Engine) -> None:
+def test_uncorrupted_history_passes_the_audit(history: Engine) -> None:
     with history.connect() as connection:
         assert violations(connection) == []
 
@@ -136,7 +136,7 @@ def test_the_history_passes(history: Engine) -> None:
 @pytest.mark.matrix(keep=len(SAFEGUARDS))
 @pytest.mark.parametrize("kind", _KINDS)
 @pytest.mark.parametrize("table", SAFEGUARDS)
-def test_a_safeguard_corrupted_with_or_without_triggers_is_named(
+def test_corrupted_safeguard_table_is_reported_with_or_without_triggers(
     history: Engine, table: str, kind: str
 ) -> None:
     for role in ("replica", "origin"):
@@ -154,7 +154,7 @@ def test_a_safeguard_corrupted_with_or_without_triggers_is_named(
 @pytest.mark.matrix(keep=len(_MONEY_ROWS))
 @pytest.mark.parametrize("kind", _KINDS)
 @pytest.mark.parametrize("table", _MONEY_ROWS)
-def test_a_corrupted_money_row_is_found(history: Engine, table: str, kind: str) -> None:
+def test_corrupted_money_row_fails_the_audit(history: Engine, table: str, kind: str) -> None:
     with history.connect() as connection:
         connection.execute(text("SET LOCAL session_replication_role = replica"))
         corrupt(connection, table, kind)
@@ -175,7 +175,7 @@ def test_a_corrupted_money_row_is_found(history: Engine, table: str, kind: str) 
     ],
     ids=["chargeback cleared", "debit dismissed", "dispute reopened", "dispute removed without a trace"],
 )
-def test_a_block_on_a_release_that_is_lifted_or_set_is_found(history: Engine, statement: str) -> None:
+def test_tampering_with_a_release_block_fails_the_audit(history: Engine, statement: str) -> None:
     with history.connect() as connection:
         connection.exec_driver_sql(statement)
         assert violations(connection)

@@ -217,7 +217,7 @@ def forge(connection, statements):
 
 @pytest.mark.matrix(keep=8)
 @pytest.mark.parametrize("name", FORGERIES)
-def test_a_forgery_is_found(books, name):
+def test_forged_notice_case_or_freeze_fails_the_audit(books, name):
     statements, check, named = FORGERIES[name]
     with books.engine.connect() as connection:
         forge(connection, statements)
@@ -248,7 +248,7 @@ def test_a_notice_that_was_backdated_differs_from_its_message(books):
 
 
 @pytest.mark.parametrize("case_id", ["escalated", "orphan"])
-def test_an_incremental_audit_reads_a_new_notice_of_a_finished_order_or_of_none(books, monkeypatch, case_id):
+def test_incremental_audit_checks_new_notices_of_finished_or_unknown_orders(books, monkeypatch, case_id):
     checks = [check for check in CHECKS if check.name in {SIGNED, CASES}]
     monkeypatch.setattr("accounting.audit.run.CHECKS", checks)
     found = []

@@ -17,22 +17,22 @@ __all__ = ["history"]
 
 
 def read_in_full(connection: Connection, mark: Checkpoint) -> set[str]:
-    """Return which bounded checks found something among the copies, and so had to read everything."""
+    """Return the incremental checks that found a violation in the copied rows, and so read everything."""
     findings = run_audit(connection, mark=mark)
     assert [finding.check.name for finding in findings if not finding.ok] == []
     return {finding.check.name for finding in findings if not finding.of_new} & BOUNDED
 
 
-def test_only_checks_that_there_are_have_a_bound() -> None:
+def test_every_incremental_check_name_is_an_existing_check() -> None:
     assert {check.name for check in CHECKS} >= BOUNDED
 
 
-def test_first_audit_finds_nothing_and_reads_nothing_twice(history: Engine) -> None:
+def test_first_incremental_audit_passes_without_falling_back_to_full_reads(history: Engine) -> None:
     with history.connect() as connection:
         assert read_in_full(connection, mark_of_the_beginning(connection)) == set()
 
 
-def test_an_operators_login_may_copy_all_that_it_takes(history: Engine) -> None:
+def test_operator_login_has_the_privileges_for_an_incremental_audit(history: Engine) -> None:
     with history.connect() as connection:
         mark = mark_of_the_beginning(connection)
         grant_roles(connection)
@@ -51,7 +51,7 @@ def test_without_new_data_open_items_are_still_checked_with_related_rows(history
 
 
 def test_full_checks_read_no_table_that_grows_with_the_orders(history: Engine) -> None:
-    """On so few rows the planner would, so it is told not to: what is left has no index to go by."""
+    """With so few rows the planner prefers scans, so they are disabled: any that remains lacks an index."""
     read_through = re.compile(
         r"Scan (?:using (\w+) )?on (?:payments|holds|postings|events|inbox|bank_credits)\b.*$(?!\n.*Cond)",
         re.MULTILINE,
@@ -68,7 +68,7 @@ def test_full_checks_read_no_table_that_grows_with_the_orders(history: Engine) -
     assert [name for name, plan in plans.items() if set(read_through.findall(plan)) - partial] == []
 
 
-def test_an_open_order_under_the_key_of_an_old_one_is_found(history: Engine) -> None:
+def test_incremental_audit_detects_an_open_order_reusing_an_old_key(history: Engine) -> None:
     with history.connect() as connection:
         mark = mark_of_now(connection, reads_again=timedelta())
         connection.execute(text("ALTER TABLE payments DROP CONSTRAINT payments_shop_id_order_id_key"))

@@ -58,9 +58,7 @@ def pauses(holdfast: Holdfast) -> list[Any]:
     return list(holdfast("payouts", "status", "--json").json)
 
 
-def test_a_day_is_recorded_when_its_statement_has_closed_and_never_changed(
-    set_up: Holdfast, harness: Harness
-) -> None:
+def test_day_is_recorded_immutably_once_its_statement_closes(set_up: Holdfast, harness: Harness) -> None:
     account = an_account(set_up, harness, "SEK")
     left = a_day_passes(harness, account, today(), 0, 700, currency="SEK")
     relay_looks(harness)
@@ -113,8 +111,8 @@ def test_a_first_day_of_unnumbered_statements_closes_with_the_last_balance(
     assert pauses(set_up) == pauses_before
 
 
-def test_a_day_waits_for_all_lines_and_what_they_lead_to(set_up: Holdfast, harness: Harness) -> None:
-    """A debit of a payout that nobody has compared yet would look like missing money."""
+def test_day_is_not_recorded_until_all_its_entries_are_processed(set_up: Holdfast, harness: Harness) -> None:
+    """A payout's debit that is not matched yet would look like missing money."""
     account = an_account(set_up, harness, "NOK")
     statement = statement_data(account, str(today()), 0, 700, currency="NOK")
     harness.send_bank_events(statement_closed(statement))
@@ -155,7 +153,7 @@ def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
     assert (paused["shop"], paused["paused_by"]) == (None, "holdfast")
     assert "-0.40 DKK" in paused["reason"]
     assert set_up("payouts", "resume", *WHY).exit_code == 0
-    # More of the same day: people have seen it.
+    # A further shortfall on the same day: operators have already reviewed that day.
     left = a_day_passes(harness, account, today(), left, -1, currency="DKK")
     relay_looks(harness)
     newest, *_ = recorded(set_up, "safeguarding", "--day", str(today()))
@@ -168,9 +166,7 @@ def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
     assert set_up("payouts", "resume", *WHY).exit_code == 0
 
 
-def test_money_on_an_account_that_nobody_registered_is_not_missing(
-    set_up: Holdfast, harness: Harness
-) -> None:
+def test_money_on_an_unregistered_account_is_not_a_shortfall(set_up: Holdfast, harness: Harness) -> None:
     order = order_data(splits={"s-1": 500}, currency="CHF")
     harness.send_bank_events(bank_credited(credit_data(order)))
     a_day_passes(harness, an_account(set_up, harness, "CHF"), today(), 0, 100, currency="CHF")
@@ -181,10 +177,10 @@ def test_money_on_an_account_that_nobody_registered_is_not_missing(
     assert pauses(set_up) == []
 
 
-def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
+def test_incremental_daily_reconciliation_equals_a_full_one(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Through payouts whose debits come later, refunds, lines of before, and own transfers."""
+    """Covers payouts that are debited later, refunds, earlier entries, and transfers between own accounts."""
     monkeypatch.setattr(reconciliation, "COMMITTED_WITHIN", timedelta())
     bank = ScriptedBank(submit=[SETTLED] * 3)
     harness = make_harness(bank)
@@ -203,7 +199,7 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
     paid: list[tuple[str, int]] = []
 
     def a_day(day: date) -> None:
-        """Tell the debits of the day before, and have an order paid, a payout and a refund made."""
+        """Report the previous day's debits, then pay an order and make a payout and a refund."""
         emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{day}T12:00:00Z"}
         order = order_data()
         harness.send_orders(order_paid(platform.shop, order))
@@ -239,7 +235,7 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
     assert harness.value(settled, of=f"sim/{account.upper()}") > 0
 
 
-def test_evidence_is_checked_with_public_keys_alone(
+def test_safeguarding_evidence_is_verified_with_public_keys_alone(
     set_up: Holdfast, harness: Harness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keys = tmp_path / "keys.json"
@@ -275,7 +271,7 @@ def test_evidence_is_checked_with_public_keys_alone(
     assert set_up("safeguarding", "--verify", str(keys), "--keys", str(keys)).exit_code == 2
 
 
-def test_only_written_evidence_of_the_last_day_resets_its_age(set_up, harness, tmp_path) -> None:
+def test_evidence_age_metric_resets_only_when_the_latest_day_is_written(set_up, harness, tmp_path) -> None:
     a_day_passes(harness, an_account(set_up, harness, "CZK"), yesterday(), 0, 700, currency="CZK")
     relay_looks(harness, PausePayoutsOn.NEVER)
     [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_evidence_age_seconds"]
@@ -331,7 +327,7 @@ def test_pause_condition_is_configurable(found: DayRecord, pausing: set[str]) ->
     assert not any(must_pause(policy, found, [seen]) for policy in PausePayoutsOn)
 
 
-def test_a_relay_records_and_pauses_with_its_own_rights_alone(
+def test_relay_role_suffices_to_record_a_day_and_pause_payouts(
     set_up: Holdfast, harness: Harness, database_url: str
 ) -> None:
     assert set_up("database", "roles").exit_code == 0
@@ -349,7 +345,7 @@ def test_a_relay_records_and_pauses_with_its_own_rights_alone(
     assert set_up("payouts", "resume", *WHY).exit_code == 0
 
 
-def test_a_relay_can_not_resume_or_change_a_record(set_up: Holdfast, harness: Harness) -> None:
+def test_relay_role_cannot_resume_payouts_or_change_a_day_record(set_up: Holdfast, harness: Harness) -> None:
     assert set_up("database", "roles").exit_code == 0
     for statement in (
         "DELETE FROM payout_pauses",

@@ -42,7 +42,7 @@ _CHECKS = (
 
 @pytest.fixture
 def books(databases: object, migrated_template: str) -> Iterator[Engine]:
-    """A ledger of its own, since these tests break it for good."""
+    """A separate ledger, because these tests corrupt it permanently."""
     name = databases.create(template=migrated_template)  # type: ignore[attr-defined]
     with database_engine(databases.url(name)) as engine:  # type: ignore[attr-defined]
         ensure_deployment(engine)
@@ -73,7 +73,7 @@ def chain(engine: Engine, **bound: int) -> int:
         return chain_postings(connection, **bound)
 
 
-def what_the_audit_finds(engine: Engine) -> dict[str, tuple[str, ...]]:
+def audit_violations(engine: Engine) -> dict[str, tuple[str, ...]]:
     with engine.connect() as connection:
         return {
             finding.check.name: finding.examples
@@ -83,7 +83,7 @@ def what_the_audit_finds(engine: Engine) -> dict[str, tuple[str, ...]]:
 
 
 def as_owner(connection: Connection, statement: str, **values: object) -> None:
-    """Change what the triggers guard: the tests' user owns the tables, and is a superuser."""
+    """Run a statement with triggers disabled. The tests' user owns the tables and is a superuser."""
     connection.execute(text("SET LOCAL session_replication_role = replica"))
     connection.execute(text(statement), values)
 
@@ -94,27 +94,27 @@ def chained(books: Engine) -> list[UUID]:
     for _ in range(3):
         ids += post(books, 3)
         assert chain(books) == 3
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
     return ids
 
 
-def test_an_edited_posting_is_found_and_named(books: Engine, chained: list[UUID]) -> None:
+def test_audit_reports_an_edited_posting(books: Engine, chained: list[UUID]) -> None:
     with books.begin() as connection:
         as_owner(connection, "UPDATE postings SET amount_minor = 101 WHERE posting_id = :id", id=chained[4])
-    assert what_the_audit_finds(books) == {
+    assert audit_violations(books) == {
         "chained_postings_are_unchanged": (f"posting {chained[4]} of link 2 was changed",)
     }
 
 
-def test_a_deleted_posting_is_found_and_named(books: Engine, chained: list[UUID]) -> None:
+def test_audit_reports_a_deleted_posting(books: Engine, chained: list[UUID]) -> None:
     with books.begin() as connection:
         as_owner(connection, "DELETE FROM postings WHERE posting_id = :id", id=chained[0])
-    assert what_the_audit_finds(books) == {
+    assert audit_violations(books) == {
         "chained_postings_are_unchanged": (f"posting {chained[0]} of link 1 is gone",)
     }
 
 
-def test_a_posting_put_into_the_past_is_found_and_named(books: Engine, chained: list[UUID]) -> None:
+def test_audit_reports_a_posting_inserted_into_the_past(books: Engine, chained: list[UUID]) -> None:
     forged = new_id()
     with books.begin() as connection:
         as_owner(
@@ -126,22 +126,18 @@ def test_a_posting_put_into_the_past_is_found_and_named(books: Engine, chained: 
             forged=forged,
             id=chained[4],
         )
-    assert what_the_audit_finds(books) == {"past_postings_are_chained": (f"posting {forged} was put in",)}
+    assert audit_violations(books) == {"past_postings_are_chained": (f"posting {forged} was put in",)}
 
 
-def test_a_link_that_was_made_to_fit_a_changed_posting_does_not_fit_the_next(
-    books: Engine, chained: list[UUID]
-) -> None:
+def test_audit_reports_an_altered_chain_link(books: Engine, chained: list[UUID]) -> None:
     with books.begin() as connection:
         as_owner(connection, "UPDATE chain_links SET digest = sha256('other') WHERE link_id = 2")
         as_owner(connection, "DELETE FROM chain_links WHERE link_id = 1")
-    assert what_the_audit_finds(books)["chain_links_follow_each_other"] == ("link 2",)
+    assert audit_violations(books)["chain_links_follow_each_other"] == ("link 2",)
 
 
-def test_a_chain_that_was_written_anew_does_not_have_the_head_that_was_signed(
-    books: Engine, chained: list[UUID]
-) -> None:
-    """All that stands in the database fits together again; only what left it can tell."""
+def test_rewritten_chain_passes_the_audit_but_has_another_head(books: Engine, chained: list[UUID]) -> None:
+    """The database is consistent again; only a head that was exported earlier reveals the change."""
     with books.connect() as connection:
         before = find_links(connection, [3])
     with books.begin() as connection:
@@ -149,13 +145,13 @@ def test_a_chain_that_was_written_anew_does_not_have_the_head_that_was_signed(
         as_owner(connection, "DELETE FROM chain_links")
         as_owner(connection, "UPDATE chain_progress SET chained_below = '0'")
     assert chain(books) == 9
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
     with books.connect() as connection:
         assert find_links(connection, [3]) != before
 
 
-def test_a_posting_whose_transaction_is_still_open_waits_and_is_not_passed_over(books: Engine) -> None:
-    """It has a lower transaction id than one that is committed: a sequence would have passed it over."""
+def test_posting_of_an_open_transaction_is_chained_after_its_commit(books: Engine) -> None:
+    """Its transaction id is lower than a committed one, so a sequence would have skipped it."""
     with books.begin() as open_one:
         late = Posting(
             kind=PostingKind.HELD,
@@ -169,7 +165,7 @@ def test_a_posting_whose_transaction_is_still_open_waits_and_is_not_passed_over(
         post(books)
         assert chain(books) == 0
     assert chain(books) == 2
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
 
 
 def test_a_backlog_is_chained_in_bounded_steps_and_each_posting_once(books: Engine) -> None:
@@ -179,28 +175,28 @@ def test_a_backlog_is_chained_in_bounded_steps_and_each_posting_once(books: Engi
     while chained := chain(books, at_most=6):
         steps.append(chained)
     assert steps == [8, 8, 4]
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
 
 
-def test_two_writers_at_once_write_one_chain(books: Engine) -> None:
+def test_concurrent_writers_extend_the_chain_once(books: Engine) -> None:
     post(books, 2)
     wait_for_autovacuum(books)
     with books.begin() as first, books.begin() as second:
         assert chain_postings(first) == 2
         assert chain_postings(second) == 0
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
 
 
-def test_the_chain_goes_on_behind_a_restore_on_a_server_with_lower_transaction_ids(
+def test_chaining_continues_after_a_restore_onto_lower_transaction_ids(
     books: Engine, chained: list[UUID]
 ) -> None:
-    """What such a restore leaves: a progress that this server will not reach for long."""
+    """Such a restore leaves a progress value that this server will not reach for a long time."""
     with books.begin() as connection:
         connection.execute(text("UPDATE chain_progress SET chained_below = '9000000000'"))
     new = post(books, 2)
     assert chain(books) == 2
     assert chain(books) == 0
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
     with books.connect() as connection:
         last = connection.execute(
             text("SELECT posting_ids FROM chain_links ORDER BY link_id DESC LIMIT 1")
@@ -226,7 +222,7 @@ def chain_beside(engine: Engine) -> int:
         return chain_records(connection)
 
 
-def test_records_join_the_chain_of_the_postings_and_a_changed_one_is_named(
+def test_operator_actions_are_chained_and_the_audit_reports_changed_ones(
     books: Engine, chained: list[UUID]
 ) -> None:
     with books.begin() as connection:
@@ -239,19 +235,19 @@ def test_records_join_the_chain_of_the_postings_and_a_changed_one_is_named(
     assert chain_beside(books) == 0
     post(books)
     assert chain(books) == 1
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
     with books.begin() as connection:
         connection.execute(text("DELETE FROM operator_actions WHERE action_id = :id"), {"id": first})
         connection.execute(
             text("UPDATE operator_actions SET operator = 'eve' WHERE action_id = :id"), {"id": late}
         )
-    assert set(what_the_audit_finds(books)["chained_records_are_unchanged"]) == {
+    assert set(audit_violations(books)["chained_records_are_unchanged"]) == {
         f"action {first} of link 4 is gone",
         f"action {late} of link 5 was changed",
     }
 
 
-def test_records_of_before_there_was_a_chain_over_them_are_taken_in(books: Engine) -> None:
+def test_records_that_predate_the_chain_are_added_to_it(books: Engine) -> None:
     with books.begin() as connection:
         for _ in range(3):
             an_action(connection)
@@ -260,7 +256,7 @@ def test_records_of_before_there_was_a_chain_over_them_are_taken_in(books: Engin
     with books.begin() as connection:
         an_action(connection)
     assert chain_beside(books) == 1
-    assert what_the_audit_finds(books) == {}
+    assert audit_violations(books) == {}
 
 
 def test_a_links_hash_can_be_computed_without_our_code(books: Engine, chained: list[UUID]) -> None:
@@ -302,12 +298,12 @@ def test_a_signed_head_survives_being_written_and_read() -> None:
         {"kid": "another"},
     ],
 )
-def test_a_head_of_which_anything_was_changed_is_not_signed(change: dict[str, object]) -> None:
+def test_signature_fails_if_any_field_of_a_head_changes(change: dict[str, object]) -> None:
     [changed] = read_lines([json.dumps(json.loads(write_line(signed_head())) | change)])
     assert not is_signed_by(changed, PUBLIC)
 
 
-def test_heads_are_exported_once_and_a_half_written_line_is_written_again(tmp_path: Path) -> None:
+def test_heads_are_exported_once_and_a_torn_line_is_rewritten(tmp_path: Path) -> None:
     heads = [signed_head(1), signed_head(2), signed_head(3)]
     assert export_heads(tmp_path, lambda last: heads[:2] if last is None else []) == 2
     file = tmp_path / EXPORT_FILE
@@ -321,7 +317,7 @@ def test_heads_are_exported_once_and_a_half_written_line_is_written_again(tmp_pa
     assert list(read_lines(file.read_text(encoding="utf-8").splitlines())) == heads
 
 
-def test_only_the_newest_link_is_signed_and_not_before_its_time(books: Engine, chained: list[UUID]) -> None:
+def test_newest_link_is_the_head_to_sign(books: Engine, chained: list[UUID]) -> None:
     with books.begin() as connection:
         head = find_unsigned_head(connection, older_than=timedelta(minutes=1))
         assert head is not None

@@ -68,7 +68,7 @@ def released(shop: str, amount: int, *, seller: str = "s-1") -> list[Posting]:
     ["UPDATE postings SET amount_minor = amount_minor + 1", "DELETE FROM postings", "TRUNCATE postings"],
 )
 def test_a_posted_row_can_not_be_changed_or_removed(engine: Engine, change: str) -> None:
-    """The connection is the owner's and a superuser's: even they are refused."""
+    """Even this connection, which is the owner's and a superuser's, is refused."""
     shop = fresh("shop")
     post(engine, *released(shop, 100))
     with pytest.raises(DBAPIError, match="rows are only ever inserted"), engine.begin() as connection:
@@ -76,7 +76,7 @@ def test_a_posted_row_can_not_be_changed_or_removed(engine: Engine, change: str)
     assert balance(engine, shop, "s-1") == {"available": 100, "received": -100}
 
 
-def test_the_same_posting_twice_moves_nothing_the_second_time(engine: Engine) -> None:
+def test_repeated_posting_changes_no_balance(engine: Engine) -> None:
     shop = fresh("shop")
     postings = released(shop, 100)
     post(engine, *postings)
@@ -84,8 +84,8 @@ def test_the_same_posting_twice_moves_nothing_the_second_time(engine: Engine) ->
     assert balance(engine, shop, "s-1")["available"] == 100
 
 
-def test_the_same_posting_twice_in_one_call_moves_once(engine: Engine) -> None:
-    """The table takes an id once; the balance that is kept beside it must not count it twice."""
+def test_duplicate_posting_in_one_call_is_booked_once(engine: Engine) -> None:
+    """The table stores an id once; the running balance must not count it twice."""
     shop = fresh("shop")
     postings = released(shop, 100)
     post(engine, *postings, *postings)
@@ -95,7 +95,7 @@ def test_the_same_posting_twice_in_one_call_moves_once(engine: Engine) -> None:
     assert balance(engine, shop, "s-1")["available"] == 100
 
 
-def test_one_id_with_two_contents_in_one_call_is_refused(engine: Engine) -> None:
+def test_one_posting_id_with_two_amounts_in_one_call_is_refused(engine: Engine) -> None:
     shop = fresh("shop")
     cause = new_id()
     with pytest.raises(ConflictingPosting):
@@ -103,7 +103,7 @@ def test_one_id_with_two_contents_in_one_call_is_refused(engine: Engine) -> None
     assert balance(engine, shop, "s-1") == {}
 
 
-def test_a_known_posting_with_other_content_rolls_everything_back(engine: Engine) -> None:
+def test_conflicting_repeat_of_a_posting_rolls_back_the_whole_call(engine: Engine) -> None:
     shop = fresh("shop")
     cause = new_id()
     post(engine, a_posting(PostingKind.HELD, shop, 100, cause=cause))
@@ -113,7 +113,7 @@ def test_a_known_posting_with_other_content_rolls_everything_back(engine: Engine
     assert balance(engine, shop, "s-1") == {"held": 100, "received": -100}
 
 
-def test_nothing_is_taken_from_a_balance_that_is_too_small(engine: Engine) -> None:
+def test_available_balance_cannot_be_overdrawn(engine: Engine) -> None:
     shop = fresh("shop")
     post(engine, *released(shop, 100))
     with pytest.raises(IntegrityError, match="available_balances_not_negative_check"):
@@ -132,7 +132,7 @@ def test_nothing_is_taken_from_a_balance_that_is_too_small(engine: Engine) -> No
         ({"seller_id": "''"}, "postings_seller_check"),
     ],
 )
-def test_the_database_itself_refuses_a_posting_that_double_entry_does_not_know(
+def test_database_constraints_refuse_an_invalid_posting(
     engine: Engine, columns: dict[str, str], constraint: str
 ) -> None:
     row = {
@@ -153,7 +153,7 @@ def test_the_database_itself_refuses_a_posting_that_double_entry_does_not_know(
         )
 
 
-def test_many_postings_beside_each_other_leave_the_right_balances(engine: Engine) -> None:
+def test_concurrent_postings_leave_correct_balances(engine: Engine) -> None:
     shop = fresh("shop")
     sellers = [f"s-{n}" for n in range(5)]
 
@@ -188,26 +188,26 @@ def test_a_locked_balance_does_not_change_until_the_transaction_ends(engine: Eng
     assert balance(engine, shop, "s-1")["available"] == 150
 
 
-def test_sums_outgrow_64_bits(engine: Engine) -> None:
+def test_balances_may_exceed_64_bits(engine: Engine) -> None:
     shop = fresh("shop")
     post(engine, *[row for _ in range(9_500) for row in released(shop, MAX_AMOUNT_MINOR)])
     expected = 9_500 * MAX_AMOUNT_MINOR
     assert expected > 2**63
     assert read(engine, shop) == {"s-1": {"available": expected}}
-    seal(engine)
+    roll_up(engine)
     assert read(engine, shop) == {"s-1": {"available": expected}}
 
 
-def test_a_seller_without_a_balance_has_nothing(engine: Engine) -> None:
+def test_seller_without_postings_has_a_zero_balance(engine: Engine) -> None:
     key = SellerCurrency(fresh("shop"), "nobody", "CNY")
     with engine.begin() as connection:
         assert lock_available(connection, [key]) == {key: 0}
 
 
-# Sealed subtotals.
+# Rollups.
 
 
-def seal(engine: Engine) -> int:
+def roll_up(engine: Engine) -> int:
     wait_for_autovacuum(engine)
     with engine.begin() as connection:
         return roll_up_postings(connection)
@@ -237,46 +237,46 @@ def scanned(engine: Engine, shop: str, seller: str) -> dict[str, int]:
     return accounts
 
 
-def test_balances_are_the_same_before_between_and_after_sealing(engine: Engine) -> None:
+def test_rollup_does_not_change_balances(engine: Engine) -> None:
     shop = fresh("shop")
     for amount in (100, 20, 3):
         post(engine, *released(shop, amount), a_posting(PostingKind.HELD, shop, amount))
         expected = scanned(engine, shop, "s-1")
         assert read(engine, shop) == {"s-1": expected}
-        seal(engine)
+        roll_up(engine)
         assert read(engine, shop) == {"s-1": expected}
     assert read(engine, shop) == {"s-1": {"held": 123, "available": 123}}
 
 
-def test_sealing_twice_folds_nothing_twice(engine: Engine) -> None:
+def test_second_rollup_adds_no_posting_again(engine: Engine) -> None:
     post(engine, *released(fresh("shop"), 100))
-    assert seal(engine) > 0
-    assert seal(engine) == 0
+    assert roll_up(engine) > 0
+    assert roll_up(engine) == 0
 
 
-def test_a_posting_that_commits_after_a_later_one_was_sealed_is_not_lost(engine: Engine) -> None:
-    """A transaction id is no commit order: the seal must stop below whatever is still open."""
+def test_posting_committed_after_a_later_ones_rollup_is_not_lost(engine: Engine) -> None:
+    """Transaction ids are not in commit order, so the rollup must stop below every open transaction."""
     shop = fresh("shop")
     with engine.begin() as slow:
         now = slow.execute(text("SELECT clock_timestamp()")).scalar_one()
         record_postings(slow, released(shop, 100, seller="slow"), booked_at=now)
         post(engine, *released(shop, 50, seller="fast"))
-        seal(engine)
+        roll_up(engine)
         assert read(engine, shop) == {"fast": {"available": 50}}
     assert read(engine, shop) == {"fast": {"available": 50}, "slow": {"available": 100}}
-    seal(engine)
-    seal(engine)
+    roll_up(engine)
+    roll_up(engine)
     assert read(engine, shop) == {"fast": {"available": 50}, "slow": {"available": 100}}
 
 
-def test_two_sealers_at_once_fold_each_posting_once(engine: Engine) -> None:
+def test_concurrent_rollups_count_each_posting_once(engine: Engine) -> None:
     shop = fresh("shop")
     post(engine, *[row for _ in range(50) for row in released(shop, 1)])
-    side_by_side(*[lambda: seal(engine) for _ in range(4)])
+    side_by_side(*[lambda: roll_up(engine) for _ in range(4)])
     assert read(engine, shop) == {"s-1": {"available": 50}}
 
 
-def test_sealing_beside_writers_never_shows_a_balance_that_was_not_there(engine: Engine) -> None:
+def test_balances_stay_consistent_during_concurrent_rollups_and_writes(engine: Engine) -> None:
     """Money moves only between held and available here, so their sum must never differ."""
     shop = fresh("shop")
     causes = [new_id() for _ in range(60)]
@@ -288,11 +288,11 @@ def test_sealing_beside_writers_never_shows_a_balance_that_was_not_there(engine:
         for cause in causes[part::3]:
             post(engine, a_posting(PostingKind.RELEASED, shop, 10, cause=cause))
 
-    def seal_on() -> None:
+    def keep_rolling_up() -> None:
         while not done.is_set():
-            seal(engine)
+            roll_up(engine)
 
-    def read_on() -> None:
+    def keep_reading() -> None:
         while not done.is_set():
             [row] = read(engine, shop).values()
             seen.append(row.get("held", 0) + row.get("available", 0))
@@ -303,12 +303,12 @@ def test_sealing_beside_writers_never_shows_a_balance_that_was_not_there(engine:
         finally:
             done.set()
 
-    side_by_side(release_all, seal_on, read_on)
+    side_by_side(release_all, keep_rolling_up, keep_reading)
     assert set(seen) == {600}
     assert read(engine, shop) == {"s-1": scanned(engine, shop, "s-1")} == {"s-1": {"available": 600}}
 
 
-def test_one_sellers_balances_are_read_alone(engine: Engine) -> None:
+def test_balances_can_be_read_for_one_seller(engine: Engine) -> None:
     shop = fresh("shop")
     post(engine, *released(shop, 1, seller="a"), *released(shop, 2, seller="b"))
     with engine.connect() as connection:
@@ -316,11 +316,11 @@ def test_one_sellers_balances_are_read_alone(engine: Engine) -> None:
     assert (row.seller_id, row.available) == ("b", 2)
 
 
-def test_sealing_reads_only_what_came_since_the_last_seal(engine: Engine) -> None:
-    """It runs every few seconds beside the orders; a look at the whole ledger would slow them as it grows."""
+def test_rollup_reads_only_postings_since_the_last_rollup(engine: Engine) -> None:
+    """It runs every few seconds beside the orders; a scan of the growing ledger would slow them."""
     shop = fresh("shop")
     post(engine, *[posting for _ in range(3_000) for posting in released(shop, 1)])
-    seal(engine)
+    roll_up(engine)
     with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
         connection.execute(text("ANALYZE postings"))
     post(engine, *released(shop, 1))

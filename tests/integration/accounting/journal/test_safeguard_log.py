@@ -37,7 +37,7 @@ def old_database(databases):
     databases.drop(name)
 
 
-def test_rows_at_the_upgrade_are_the_baseline_and_older_relays_cause_no_alarm(old_database):
+def test_safeguard_log_baselines_existing_rows_and_tolerates_older_relays(old_database):
     url, engine = old_database
     execute(
         engine,
@@ -73,7 +73,7 @@ def test_rows_at_the_upgrade_are_the_baseline_and_older_relays_cause_no_alarm(ol
     assert reported(engine) == ["shops/deleted: deleted"]
 
 
-def test_a_column_that_is_newer_than_the_last_entry_must_have_its_default(engine):
+def test_column_added_after_the_last_log_entry_must_have_its_default(engine):
     with engine.connect() as connection:
         for statement in (
             _A_SHOP.format("old"),

@@ -21,7 +21,7 @@ from workers.relay.anchor import extend_chain, sign_and_export_head
 
 
 def rewrite_the_past(engine: Engine) -> None:
-    """Change a posting as the owner, and write a chain that fits."""
+    """Change a posting as the owner, and rebuild the chain to match."""
     with engine.begin() as connection:
         connection.execute(text("SET LOCAL session_replication_role = replica"))
         connection.execute(text("UPDATE postings SET booked_at = booked_at - interval '1 day'"))
@@ -32,7 +32,7 @@ def rewrite_the_past(engine: Engine) -> None:
         )
 
 
-def test_a_past_that_was_rewritten_whole_is_found_by_the_exported_heads(
+def test_exported_heads_reveal_a_fully_rewritten_history(
     harness: Harness, holdfast: Holdfast, tmp_path: Path
 ) -> None:
     relay = a_relay(harness, tmp_path)
@@ -68,7 +68,7 @@ def test_a_past_that_was_rewritten_whole_is_found_by_the_exported_heads(
     assert list(read_lines(file.read_text(encoding="utf-8").splitlines())) == [signed], "nothing was signed"
 
 
-def test_a_file_of_heads_that_proves_nothing_is_refused(holdfast: Holdfast, tmp_path: Path) -> None:
+def test_empty_or_malformed_file_of_heads_is_refused(holdfast: Holdfast, tmp_path: Path) -> None:
     file = tmp_path / "heads"
     for content in ("", "not a head\n"):
         file.write_text(content, encoding="utf-8")
@@ -125,7 +125,7 @@ def test_heads_beyond_one_page_are_exported_listed_and_verified(harness, holdfas
 
 
 @pytest.mark.usefixtures("_new_chain_afterwards")
-def test_a_round_reads_little_of_a_long_export_and_later_rounds_find_old_damage(harness, tmp_path) -> None:
+def test_long_export_is_checked_incrementally_until_old_damage_is_found(harness, tmp_path) -> None:
     sign_many_links(harness, 1)
     relay = a_relay(harness, tmp_path)
     file = tmp_path / EXPORT_FILE

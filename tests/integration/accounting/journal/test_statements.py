@@ -92,7 +92,7 @@ def test_refunds_do_not_count_as_payouts(set_up: Holdfast, harness: Harness) -> 
     assert balances["CNY"]["held"] == 3_500
 
 
-def test_balances_as_of_a_time_are_those_of_then(set_up: Holdfast, harness: Harness) -> None:
+def test_balances_as_of_a_time_include_only_earlier_postings(set_up: Holdfast, harness: Harness) -> None:
     shop, seller = _some_history(harness)
     arguments = ("balances", "--shop", shop, "--seller", seller, "--json")
     later = (datetime.now(UTC) + timedelta(days=1)).isoformat()

@@ -34,7 +34,7 @@ def waiting(person: Person, command: str) -> list[dict[str, Any]]:
     ]
 
 
-def test_dual_control_action_is_proposed_by_one_login_and_executed_by_another(
+def test_dual_control_action_needs_a_proposer_and_a_different_approver(
     house: House, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Requests and approvals notify the process, so nothing here waits for a poll.
@@ -129,8 +129,8 @@ def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: House) ->
     assert bound("USD") == 0
 
 
-def test_a_guard_is_not_passed_by_saying_the_same_in_another_shape(house: House) -> None:
-    """An operator's login may say what is to be done without the command that would have checked it."""
+def test_reshaped_request_does_not_bypass_dual_control(house: House) -> None:
+    """An operator's login can submit a request directly, without the command line's validation."""
     assert house.ada("operator", "production", "on", "--why", "x").exit_code == 0
     give = "SELECT give_instruction(%s, %s, NULL, 'x', false)"
     for command, content in (
@@ -171,8 +171,8 @@ def test_separate_commands_by_two_operators_also_form_a_proposal(house: House, h
     house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
     harness.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
     harness.seller_withdraws(platform.withdraws(seller, 1_000, withdrawal_id="w-2"))
-    said = house.ada("withdrawal", "approve", shop, "w-1", "--why", "x")
-    assert "it needs a second operator" in said.out
+    first_approval = house.ada("withdrawal", "approve", shop, "w-1", "--why", "x")
+    assert "it needs a second operator" in first_approval.out
     assert "has already decided" in house.ada("withdrawal", "approve", shop, "w-1", "--why", "x").out
     [proposal] = waiting(house.ben, "withdrawal approve")
     approved = house.ben("proposal", "approve", str(proposal["proposal"]), "--why", "x")
@@ -184,7 +184,7 @@ def test_separate_commands_by_two_operators_also_form_a_proposal(house: House, h
 
 
 @pytest.mark.parametrize("by_proposal", [False, True])
-def test_both_operators_must_agree_to_reject_only_the_amount(house, harness, by_proposal):
+def test_amount_only_rejection_needs_both_operators_to_choose_it(house, harness, by_proposal):
     shop = harness.a_shop()
     seller = harness.a_seller(platform := harness.platform(shop), available=10_000)
     house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
@@ -234,7 +234,7 @@ def test_second_operator_option_warns_and_approves_nothing(house: House, harness
     assert not harness.value(is_frozen, s=seller)
 
 
-def test_a_name_is_whose_login_it_is(house: House) -> None:
+def test_operator_name_must_match_the_database_login(house: House) -> None:
     add = ("shop", "add", "acme", "--reference-prefix", "ACME", "--period-starts", "payment")
     assert house.ada(*add, "--operator", "ben").exit_code == 2
     added = house.ada(*add, "--operator", "ADA")
@@ -250,14 +250,14 @@ def test_a_name_is_whose_login_it_is(house: House) -> None:
         assert stranger.login in refused.err
 
 
-def test_a_stop_works_without_anybody_who_carries_out(house: House) -> None:
+def test_payouts_can_be_paused_without_the_approvals_process(house: House) -> None:
     paused = house.ada("payouts", "pause", "--why", "x")
     assert (paused.exit_code, paused.err) == (0, "")
     assert json.loads(house.ada("payouts", "status", "--json").out)[0]["paused_by"] == "ada"
     assert house.ada("payouts", "resume", "--why", "x").exit_code == 0
 
 
-def test_a_login_of_an_operator_writes_nothing_by_itself(house: House) -> None:
+def test_operator_login_cannot_write_any_table_directly(house: House) -> None:
     with psycopg.connect(house.ada.url) as connection:
         writable = connection.execute("""
             SELECT relname FROM pg_class
@@ -270,8 +270,10 @@ def test_a_login_of_an_operator_writes_nothing_by_itself(house: House) -> None:
             connection.execute("SELECT record_stop('ben', 'claim_added', 'x', 'y', '{}')")
 
 
-def test_approval_expiry_and_removal_are_one_after_the_other(house: House, harness: Harness) -> None:
-    """Whoever comes second waits for the first, and finds that it is decided."""
+def test_approval_is_serialized_with_approval_expiry_and_operator_removal(
+    house: House, harness: Harness
+) -> None:
+    """The second transaction waits for the first, and is then refused."""
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=900_000)
     eve = house.team.login("eve")

@@ -109,7 +109,7 @@ def test_the_audit_passes_after_each_command_of_the_owner(command, owner, harnes
     owner("audit", "--full")
 
 
-def test_retention_reports_the_lost_file_of_deleted_rows_until_it_is_restored(owner, harness, archive):
+def test_retention_reports_a_missing_archive_file_until_it_is_restored(owner, harness, archive):
     _retain(owner, harness)
     [file] = archive.iterdir()
     content = file.read_bytes()

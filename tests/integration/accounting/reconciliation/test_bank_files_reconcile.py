@@ -21,7 +21,7 @@ __all__ = ["broker_url"]
 
 
 def receive(content, connector, harness, holdfast):
-    """Read a file as today's, hand its events to the payment worker, and register its accounts."""
+    """Read a file as today's, pass its events to the payment worker, and register its accounts."""
     connector.receive(fresh("file"), content.replace(f"{DAY}".encode(), f"{today()}".encode()))
     feed = JournalFeed(connector.engine)
     while events := feed.wait(threading.Event(), 100, 0):

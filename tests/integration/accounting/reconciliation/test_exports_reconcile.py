@@ -106,7 +106,7 @@ def test_a_skipped_first_week_counts_from_the_opening_balance(account):
     assert "previous closing balance: export 2020-12-07 to 2020-12-11" in account.reconcile(18).out
 
 
-def test_each_statement_gives_one_record_and_a_filled_gap_rewrites_none(account):
+def test_each_statement_gives_one_day_record_that_is_never_rewritten(account):
     account.add((7, 11), (21, 23))
     assert account.records() == [("2020-12-11", "ok"), ("2020-12-23", "unexplained")]
     account.add((7, 23))

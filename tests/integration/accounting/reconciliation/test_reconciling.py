@@ -46,7 +46,7 @@ __all__ = ["broker_url"]
 
 @pytest.fixture
 def account(set_up: Holdfast, harness: Harness) -> str:
-    """An account of the house with 500 on it since yesterday, which payouts leave."""
+    """A client account that payouts are made from, with a balance of 500 since yesterday."""
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "clients", "--opening", "500", "--as-of", str(yesterday()))
@@ -55,10 +55,10 @@ def account(set_up: Holdfast, harness: Harness) -> str:
     return account
 
 
-def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
+def test_credits_payouts_and_refunds_reconcile_on_the_account_the_bank_reports(
     set_up: Holdfast, account: str, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
-    """Payouts and refunds count on the day of the line that proves them; until then they are in transit."""
+    """Payouts and refunds count on the day of their debit; until then they are in transit."""
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
@@ -69,7 +69,7 @@ def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
     harness.send_bank_events(bank_credited(credit_data(order, **emitted)))
     harness.seller_withdraws(platform.withdraws(harness.a_seller(platform, available=5_000), 5_000))
     harness.send_buyer_requests(refund_requested(platform.shop, order, {"s-1": 3_000}))
-    # Nobody's, and 40 of charges that people have yet to book.
+    # An unmatched credit, and 40 of charges that operators have yet to book.
     harness.send_bank_events(bank_credited(credit_data(order_data(splits={"s-1": 70}), **emitted)))
     fee = {"bank_reference": "", "amount": 40, "currency": "CNY", "reason": "fee", "kind": "charge"}
     harness.send_bank_events(bank_debited(fee | emitted | {"statement_line": fresh("line")}))
@@ -126,7 +126,7 @@ def test_unexplained_difference_fails_reconciliation(
     assert broken["continuous"] is False
 
 
-def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: Harness) -> None:
+def test_business_day_without_a_statement_fails_reconciliation(set_up: Holdfast, harness: Harness) -> None:
     """From Friday over a weekend to Tuesday: Monday is missing, and every business day since."""
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
@@ -149,7 +149,7 @@ def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: H
     assert set_up("reconcile", "--day", "yesterday").exit_code == 2
 
 
-def test_a_gap_is_accepted_by_the_statements_numbers_or_the_connectors_calendar(set_up, harness):
+def test_skipped_day_is_accepted_by_statement_numbers_or_the_bank_calendar(set_up, harness):
     bank = "quiet"
     account = fresh("ACC")
     harness.execute("INSERT INTO banks (bank_id) VALUES (:bank)", bank=bank)
@@ -179,7 +179,7 @@ def test_a_gap_is_accepted_by_the_statements_numbers_or_the_connectors_calendar(
     assert accepted_with([date(2021, 1, 1)], every_business_day=True) == [True, True]
 
 
-def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(
+def test_credit_from_before_an_accounts_registration_counts_as_in_transit(
     set_up: Holdfast, harness: Harness
 ) -> None:
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
@@ -200,10 +200,10 @@ def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(
     assert found["in_transit"] == [{"what": "credit", "amount": 10_000, "id": line["statement_line"]}]
 
 
-def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
+def test_order_reconciles_from_credit_to_payout_at_a_third_party_bank(
     set_up: Holdfast, make_harness: Callable[[Bank], Harness], engine: Engine, tmp_path: Path
 ) -> None:
-    """As in a private installation: the first statement registers its account, with the lines told before."""
+    """As in a private installation, the first statement registers its account, including earlier entries."""
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, MockBank.ACCOUNT))
     profile = read_profile(tmp_path / "bank.toml")
     connector = Connector(engine, profile)
@@ -248,8 +248,8 @@ def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
         found = a_day_ends()
     assert "payout.settled" in [event.type for event in harness.emitted]
     assert (found["closing"], found["ledger"], found["in_transit"]) == (opening, opening, [])
-    said = f"account {MockBank.ACCOUNT} of bank haus was registered automatically by its first statement"
-    assert said in set_up("audit", "--json").json["notices"]
+    notice = f"account {MockBank.ACCOUNT} of bank haus was registered automatically by its first statement"
+    assert notice in set_up("audit", "--json").json["notices"]
 
 
 def _folders(profile: Profile) -> tuple[Path, Path]:

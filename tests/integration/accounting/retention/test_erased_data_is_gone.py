@@ -242,7 +242,7 @@ def assert_everything_is_found(at, shop):
     assert [verified["holder_name"] for verified in exported["verified_names"]] == [VERIFIED]
 
 
-def test_nothing_planted_is_left_and_the_history_still_verifies(
+def test_erasure_and_retention_leave_no_personal_data_and_the_audit_passes(
     installation, clock, harness, archive, tmp_path_factory
 ):
     at = installation

@@ -121,7 +121,7 @@ class Shop(HandlerShop):
         return an_event(f"/shops/{self.id}", type_, {"request_id": fresh("q")} | data)
 
 
-def _live_through_every_type(shop, clock):
+def _send_every_event_type(shop, clock):
     platform = shop.platform
     shop.send(platform.enrols("s-1"), platform.enrols("s-1", destination_id="d-2"))
     orders = SimpleNamespace(
@@ -216,7 +216,7 @@ def old(database_url, tmp_path_factory):
         clock.step(-500 * DAY_SECONDS)
         harness = Harness(engine)
         shop = Shop(harness)
-        orders = _live_through_every_type(shop, clock)
+        orders = _send_every_event_type(shop, clock)
         catch_up(harness)
         harness.execute("DELETE FROM outbox")
         clock.run()
@@ -246,7 +246,7 @@ def _failed(ran):
     return {check["name"]: check["examples"] for check in ran.json["checks"] if not check["ok"]}
 
 
-def test_the_first_run_archives_and_the_second_deletes(old, holdfast):
+def test_first_retention_run_archives_and_the_second_deletes(old, holdfast):
     first, second = old.runs
     assert (first["events"]["archived"], first["inbox"]["archived"]) == (6, 12)
     assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (48, 2)
@@ -266,7 +266,7 @@ def test_the_first_run_archives_and_the_second_deletes(old, holdfast):
     assert b'\\"sealed\\"' not in files["signed_messages"]
 
 
-def test_full_and_incremental_audits_pass(old, holdfast):
+def test_full_and_incremental_audits_pass_after_retention(old, holdfast):
     full = holdfast("audit", "--full", "--archive", str(old.folder), "--json")
     assert _failed(full) == {}
     assert {"archive_files_match", "archives_were_signed"} <= {check["name"] for check in full.json["checks"]}
@@ -275,7 +275,7 @@ def test_full_and_incremental_audits_pass(old, holdfast):
     assert incremental.json["proven_before"]
 
 
-def test_a_changed_a_missing_and_an_extra_file_are_named(old, holdfast, tmp_path):
+def test_audit_reports_changed_missing_and_extra_archive_files(old, holdfast, tmp_path):
     folder = shutil.copytree(old.folder, tmp_path / "copy")
     changed, missing, *_ = sorted(folder.iterdir())
     changed.write_bytes(gzip.compress(gzip.decompress(changed.read_bytes()).replace(b"CNY", b"EUR")))
@@ -323,14 +323,14 @@ _BACKDATED = "UPDATE inbox SET received_at = received_at - interval '450 days' W
         ("UPDATE archives SET places = replace(places, '0\"', '1\"') || ' '", "archives_were_signed"),
     ],
 )
-def test_tampering_with_what_was_not_archived_is_found(old, holdfast, statement, check):
+def test_audit_detects_tampering_with_unarchived_rows(old, holdfast, statement, check):
     with old.harness.engine.connect() as connection:
         assert failing(connection, check) == set()
         assert connection.execute(text(statement)).rowcount
         assert check in failing(connection, check)
 
 
-def test_trace_and_events_requested_say_where_history_ends(old, holdfast):
+def test_trace_and_event_queries_report_where_archived_history_begins(old, holdfast):
     def trace(order, *more):
         return holdfast("trace", "--shop", old.shop.id, "--order", order["order_id"], *more)
 
@@ -353,7 +353,7 @@ def test_trace_and_events_requested_say_where_history_ends(old, holdfast):
     assert ("hold.released", old.orders.recent["order_id"]) in of_orders
 
 
-def test_before_a_purge_the_runbook_finds_the_events_that_a_replay_would_lack(old, holdfast, monkeypatch):
+def test_runbook_command_finds_the_archived_events_that_a_replay_lacks(old, holdfast, monkeypatch):
     monkeypatch.setenv("HOLDFAST_BROKER_URL", "amqp://unused.invalid")
     check = ("events", "replay", "--shop", old.shop.id, "--dry-run", "--since")
     assert "are archived" in holdfast(*check, "2020-01-01").err
@@ -364,7 +364,7 @@ def test_before_a_purge_the_runbook_finds_the_events_that_a_replay_would_lack(ol
     assert all({"event_id", "type", "data"} <= json.loads(line).keys() for line in lines)
 
 
-def test_no_event_of_any_type_has_a_second_effect(old, holdfast):
+def test_repeated_event_of_any_type_has_no_effect_after_retention(old, holdfast):
     def effects():
         rows = " UNION ALL ".join(f"SELECT CAST(one AS text) FROM {table} AS one" for table in _EFFECTS)
         return sorted(row[0] for row in old.harness.execute(rows))
@@ -382,7 +382,7 @@ def test_no_event_of_any_type_has_a_second_effect(old, holdfast):
     assert _failed(holdfast("audit", "--full", "--json")) == {}
 
 
-def test_what_was_open_can_still_be_finished(old, holdfast):
+def test_open_orders_and_disputes_can_be_finished_after_retention(old, holdfast):
     shop = old.shop
     orders = old.orders
     emitted = shop.deliver(refund_requested(shop.id, orders.frozen, {"s-1": 300}))

@@ -1,4 +1,4 @@
-"""A run of retention deletes nothing that is not verified, archived and chained, wherever it is stopped."""
+"""Wherever a retention run is stopped, it deletes only rows that are verified, archived and chained."""
 
 from contextlib import contextmanager
 
@@ -130,7 +130,7 @@ def test_interrupted_runs_and_bad_files_lose_nothing(harness, run, folder):
     assert _file_findings(harness, folder) == ()
 
 
-def test_a_failing_audit_or_a_second_run_changes_nothing(harness, run, folder):
+def test_retention_refuses_to_run_concurrently_or_after_a_failed_audit(harness, run, folder):
     shop = harness.a_shop()
     harness.released_order(shop)
     run.age()
@@ -192,7 +192,7 @@ def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
     assert _released(harness, unread) == 0
 
 
-def test_a_kept_batch_may_repeat_a_deleted_id_but_its_own_rows_must_match(harness, run):
+def test_audit_allows_deleted_ids_in_a_retained_batch_but_not_forgeries(harness, run):
     shop = harness.a_shop()
     order = order_data()
     first = order_paid(shop, order)

@@ -1,4 +1,4 @@
-"""The safeguarding requirement added up from every posting: slow, and what the real query has to equal."""
+"""The safeguarding requirement summed from every posting: the slow reference for the real query."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Final

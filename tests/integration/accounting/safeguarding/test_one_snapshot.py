@@ -1,4 +1,4 @@
-"""The requirement takes several statements, and trading goes on between them."""
+"""The safeguarding requirement takes several SQL statements, and trading continues between them."""
 
 from contextlib import closing
 
@@ -22,7 +22,7 @@ def test_unpaid_orders_that_arrive_during_the_check_hide_no_client_money(engine)
         assert len(unpaid) > 2
 
 
-def test_a_transaction_that_has_read_without_a_snapshot_is_refused(engine):
+def test_requirement_is_refused_in_a_transaction_without_a_snapshot(engine):
     with engine.connect() as connection:
         connection.execute(text("SELECT count(*) FROM postings"))
         with pytest.raises(DBAPIError, match="ISOLATION LEVEL"):

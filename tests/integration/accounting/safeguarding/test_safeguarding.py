@@ -25,10 +25,10 @@ from workers.payment.orders import handlers as orders
 from workers.payment.statement_entries import handlers as statement_entries
 
 
-def test_money_in_every_state_adds_up_to_what_is_there(
+def test_requirement_over_all_money_states_equals_the_bank_balance(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
-    """Until something is released without a credit, and a debit comes that nobody can explain."""
+    """It falls short after a release without a credit and an unexplained debit."""
     harness = make_harness(ScriptedBank(submit=[SETTLED, PENDING]))
     account = an_account(set_up, harness, "CNY")
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
@@ -44,7 +44,7 @@ def test_money_in_every_state_adds_up_to_what_is_there(
     seller = harness.a_seller(platform)
     harness.pass_protection(platform.shop, paid({seller: 10_000})["order_id"])
     harness.fire_timers()
-    # One that has left by the bank's word and is on no statement yet, and one under way.
+    # One payout that the bank reports as settled but is on no statement yet, and one pending.
     harness.seller_withdraws(platform.withdraws(seller, 500))
     harness.seller_withdraws(platform.withdraws(seller, 2_000))
     paid({"s-1": 3_000})
@@ -80,18 +80,18 @@ def test_money_in_every_state_adds_up_to_what_is_there(
         "ok": True,
     }
     harness.run()
-    _falls_short_and_is_made_good(set_up, harness, account)
+    _cause_and_cover_a_shortfall(set_up, harness, account)
 
 
-def _falls_short_and_is_made_good(holdfast: Holdfast, harness: Harness, account: str) -> None:
-    on_its_word = harness.a_shop(funding="announced")
+def _cause_and_cover_a_shortfall(holdfast: Holdfast, harness: Harness, account: str) -> None:
+    announcing_shop = harness.a_shop(funding="announced")
     order = order_data(splits={"s-1": 1_000})
-    harness.send_orders(order_paid(on_its_word, order))
-    harness.pass_protection(on_its_word, str(order["order_id"]))
+    harness.send_orders(order_paid(announcing_shop, order))
+    harness.pass_protection(announcing_shop, str(order["order_id"]))
     harness.fire_timers("release_hold")
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{today()}T00:00:00Z"}
     harness.send_bank_events(bank_debited(debit_data(order_data(splits={"s-1": 30}), **emitted)))
-    # The house pays in what lacks; until two people say so, it is somebody's.
+    # The operator pays in the shortfall. It counts as client money until two operators book it.
     line = credit_data(order_data(splits={"s-1": 1_030}), **emitted)
     harness.send_bank_events(bank_credited(line))
     closed = statement_data(account, str(today()), 14_970, -30, 1_030, statement_id=emitted["statement_id"])
@@ -108,8 +108,8 @@ def _falls_short_and_is_made_good(holdfast: Holdfast, harness: Harness, account:
     assert found["booked"] == [{"what": "own_money_in", "amount": 1_030, "id": line["statement_line"]}]
 
 
-def test_a_day_has_what_the_bank_booked_on_it(set_up: Holdfast, harness: Harness) -> None:
-    """Lines are told the morning after, and what came since the last statement counts as it was told."""
+def test_safeguarding_counts_entries_on_their_bank_booking_day(set_up: Holdfast, harness: Harness) -> None:
+    """Entries are reported the next morning. Those since the last statement count as they were reported."""
     account = an_account(set_up, harness, "EUR")
     shop = harness.a_shop()
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{yesterday()}T12:00:00Z"}
@@ -133,8 +133,8 @@ def test_a_day_has_what_the_bank_booked_on_it(set_up: Holdfast, harness: Harness
     assert found["ok"] is True
 
 
-def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, harness: Harness) -> None:
-    """Its first order waits again; then it is another's, and the bank takes back a part of it."""
+def test_wrongly_matched_credit_counts_once_in_the_requirement(set_up: Holdfast, harness: Harness) -> None:
+    """The match is undone, the credit is assigned to another order, and the bank reverses a part of it."""
     account = an_account(set_up, harness, "USD")
     shop = harness.a_shop()
     wrong, right = (order_data(splits={"s-1": 500}, currency="USD") for _ in range(2))
@@ -161,8 +161,8 @@ def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, har
     assert found() == ({"held": 300}, 0)
 
 
-def test_cash_that_names_no_account_is_a_no(set_up: Holdfast, harness: Harness) -> None:
-    """However well the sums agree: nobody can say where it lies."""
+def test_cash_without_a_bank_account_fails_safeguarding(set_up: Holdfast, harness: Harness) -> None:
+    """The sums agree, but the account that holds the money is unknown."""
     account = an_account(set_up, harness, "GBP", "--opening", "500", "--as-of", str(yesterday()))
     order = order_data(splits={"s-1": 500}, currency="GBP")
     harness.send_orders(order_paid(harness.a_shop(), order))

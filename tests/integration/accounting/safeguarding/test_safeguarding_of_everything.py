@@ -16,8 +16,8 @@ from workers.query.finance.books import report_journal
 __all__ = ["history"]
 
 
-def test_requirement_and_cash_differ_by_what_is_named(history: Engine) -> None:
-    """By the house's own money, debits that nobody can explain, and what shops lack."""
+def test_requirement_differs_from_cash_only_by_known_components(history: Engine) -> None:
+    """They are the operator's own money, unexplained debits, and the shops' deficits."""
     with history.connect() as connection:
         found = read_requirement(connection, "CNY", datetime.now(UTC).date())
         balances = {
@@ -37,9 +37,9 @@ def test_requirement_and_cash_differ_by_what_is_named(history: Engine) -> None:
             own = find_platform_balance(connection, shop, "CNY")
             owns[shop] = own.fees_minor + own.recovered_minor - own.owed_minor - own.lost_minor
     cash = -balances["bank_cash"] - balances.get("cash_transit", 0)
-    house = sum(balances.get(account, 0) for account in ("own_money", "income", "costs"))
+    operators_money = sum(balances.get(account, 0) for account in ("own_money", "income", "costs"))
     lacking = -sum(minor for minor in owns.values() if minor < 0)
-    assert found.minor == cash - house + open_debits + lacking
+    assert found.minor == cash - operators_money + open_debits + lacking
     assert found.by["shops"] == sum(minor for minor in owns.values() if minor > 0)
 
 

@@ -69,7 +69,7 @@ def statement(bank, number, amount, text, **details):
     return next(data["statement_line"] for data in published if "statement_line" in data)
 
 
-def test_the_daily_proof_neither_invents_nor_hides_missing_money(clock, set_up, harness, bank, console):
+def test_daily_safeguarding_neither_invents_nor_hides_a_shortfall(clock, set_up, harness, bank, console):
     an_opening_balance_is_named_beside_the_surplus(set_up, harness, bank, console)
     a_recall_that_the_seller_bears_is_no_shortfall(clock, set_up, harness, bank)
     a_won_chargeback_of_an_erased_seller_is_a_to_do(set_up, harness, bank, console)

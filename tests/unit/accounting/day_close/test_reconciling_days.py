@@ -44,7 +44,7 @@ def closed(first, last=None, *, opening=0, closing=0, number=None):
         ([], 22, [21]),
     ],
 )
-def test_a_business_day_that_is_over_needs_a_statement(
+def test_past_business_day_without_a_statement_is_missing(
     statements: list[Statement], today: int, missing: list[int]
 ) -> None:
     found = days_without_statement(an_account(), statements, today=date(2026, 12, today))
@@ -63,18 +63,18 @@ def test_a_business_day_that_is_over_needs_a_statement(
         (501, None, True, True),
     ],
 )
-def test_a_gap_needs_continuous_balances_and_either_consecutive_numbers_or_the_profile(
+def test_skipped_day_needs_continuous_balances_and_numbers_or_non_daily_statements(
     opening, number, is_missing_if_daily, is_missing_otherwise
 ):
     statements = [closed(18, closing=500, number=41), closed(22, opening=opening, number=number)]
     for is_daily, is_missing in ((True, is_missing_if_daily), (False, is_missing_otherwise)):
         calendar = StatementCalendar((), every_business_day=is_daily)
         found = days_without_statement(an_account(), statements, today=date(2026, 12, 23), calendar=calendar)
-        assert found == [date(2026, 12, 21)] * is_missing
+        assert found == ([date(2026, 12, 21)] if is_missing else [])
 
 
 @pytest.mark.parametrize(("is_daily", "missing"), [(True, [22]), (False, [])])
-def test_the_profile_decides_about_the_days_since_the_newest_statement(is_daily, missing):
+def test_days_since_the_newest_statement_are_missing_only_with_daily_statements(is_daily, missing):
     calendar = StatementCalendar({date(2026, 12, 21)}, every_business_day=is_daily)
     for statements in ([], [closed(18, number=41)]):
         found = days_without_statement(an_account(), statements, today=date(2026, 12, 23), calendar=calendar)
@@ -88,7 +88,7 @@ def test_holidays_are_those_of_the_currencys_banks() -> None:
     assert date(2026, 12, 25) in days_without_statement(an_account("CHF"), [closed(23)], today=after)
 
 
-def test_an_account_that_has_ended_needs_no_statement() -> None:
+def test_closed_account_needs_no_statement() -> None:
     account = an_account(ended=date(2026, 12, 22))
     assert days_without_statement(account, [closed(18), closed(21)], today=date(2026, 12, 31)) == []
 

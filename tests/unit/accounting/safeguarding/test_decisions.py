@@ -1,4 +1,4 @@
-"""Whose money must be at the bank. Commission is 10 %."""
+"""The safeguarding requirement: the client money that must be at the bank. Commission is 10 %."""
 
 from collections import Counter
 from datetime import UTC, datetime
@@ -43,7 +43,7 @@ def unfunded(**amounts):
         (100, unfunded(received=10, held=20, refundable=30, lost=40)),
     ],
 )
-def test_missing_money_comes_out_of_escrow_before_it_is_lost(missing, expected):
+def test_missing_money_reduces_escrow_balances_before_counting_as_a_loss(missing, expected):
     assert allocated(missing, received=10, held=20, refundable=30) == expected
 
 
@@ -55,19 +55,19 @@ def test_a_clawback_from_one_seller_keeps_the_other_sellers_hold_backed():
     assert allocated(60, reversed=60, recovered=60, held=40) == unfunded(lost=60)
 
 
-def test_only_a_reversed_loss_without_a_clawback_awaits_one():
+def test_only_a_reversed_loss_not_yet_recovered_awaits_a_clawback():
     assert allocated(100, reversed=100, held=40) == unfunded(held=40, lost=60, to_claw_back=60)
     assert allocated(100, reversed=100, recovered=30).to_claw_back_minor == 70
     assert allocated(100).to_claw_back_minor == 0
 
 
 @pytest.mark.parametrize(("uncaptured", "advanced"), [(None, 0), (0, 70), (30, 70), (31, 0)])
-def test_a_waiting_card_payment_covers_a_release_if_it_pays_what_the_buyer_keeps(uncaptured, advanced):
+def test_unsettled_card_payment_backs_a_release_if_it_covers_the_unrefunded_part(uncaptured, advanced):
     found = allocated(100, refundable=30, uncaptured=uncaptured)
     assert found == unfunded(refundable=30, lost=70, advanced=advanced)
 
 
-def test_a_refund_in_a_reversed_settlement_is_no_cash():
+def test_refund_in_a_reversed_settlement_does_not_count_as_cash():
     order = allocated(100, held=70, reversed_refunds=30)
     assert owed(shop(order, held=70, clearing=30, fees=50)) == {"shops": 50}
 
@@ -75,14 +75,14 @@ def test_a_refund_in_a_reversed_settlement_is_no_cash():
 @given(
     AMOUNTS, st.fixed_dictionaries(dict.fromkeys(("received", "recovered", "held", "refundable"), AMOUNTS))
 )
-def test_the_parts_add_up_and_overdraw_no_account(missing, balances):
+def test_allocation_sums_to_the_missing_amount_and_overdraws_no_account(missing, balances):
     found = allocated(missing, **balances)
     parts = {name: getattr(found, f"{name}_minor") for name in ("received", "held", "refundable", "lost")}
     assert sum(parts.values()) == missing
     assert all(0 <= part <= balances.get(name, missing) for name, part in parts.items())
 
 
-def test_orders_add_up():
+def test_allocations_of_two_orders_can_be_added():
     assert allocated(100, held=40) + allocated(5, held=5) == unfunded(held=45, lost=60)
 
 
@@ -111,7 +111,7 @@ def clawed(*clawbacks, reversed_minor=200):
 @pytest.mark.parametrize(
     ("had", "found", "bears"), [(180, 180, 180), (130, 180, 130), (180, 130, 130), (0, 180, 0), (-5, 180, 0)]
 )
-def test_a_seller_bears_what_they_had_on_the_day_and_still_have(had, found, bears):
+def test_sellers_clawback_is_capped_by_their_past_and_current_balance(had, found, bears):
     facts = {"withdrawable": had, "taken": found}
     assert clawed(clawback(**facts)) == ClawedBack(from_sellers_minor=bears)
     assert clawed(clawback(**facts, deducted=200)) == ClawedBack(from_shop_minor=200 - bears)
@@ -123,7 +123,7 @@ def test_a_sellers_balance_counts_once_for_all_orders():
     assert clawed(first, second._replace(deducted_minor=200)) == ClawedBack(180, 130)
 
 
-def test_namesakes_in_two_shops_have_their_own_balances():
+def test_same_seller_id_in_two_shops_has_separate_balances():
     ours = clawback(withdrawable=180)
     theirs = clawback(order="o-2", withdrawable=70)._replace(shop_id="other")
     found = allocate_clawbacks([ours, theirs], {"o-1": 200, "o-2": 200})
@@ -131,17 +131,17 @@ def test_namesakes_in_two_shops_have_their_own_balances():
 
 
 @pytest.mark.parametrize(("reversed_minor", "bears"), [(0, 0), (1, 0), (50, 45), (200, 180), (300, 180)])
-def test_a_clawback_counts_as_far_as_it_was_reversed_by_the_day(reversed_minor, bears):
+def test_clawback_counts_only_up_to_the_amount_reversed_by_that_day(reversed_minor, bears):
     assert clawed(clawback(), reversed_minor=reversed_minor) == ClawedBack(bears)
 
 
 @pytest.mark.parametrize(("hour", "bears"), [(7, 27), (8, 9)])
-def test_clawbacks_of_one_moment_share_a_reversal_and_later_ones_get_the_rest(hour, bears):
+def test_simultaneous_clawbacks_share_a_reversal_and_later_ones_get_the_remainder(hour, bears):
     cart = clawback(40, withdrawable=0), clawback(60, seller="bert", hour=hour)
     assert clawed(*cart, reversed_minor=50) == ClawedBack(bears)
 
 
-def test_a_deduction_has_only_each_holds_first_clawback():
+def test_deduction_applies_only_to_each_holds_first_clawback():
     assert clawed(clawback(50, deducted=50), clawback(150, deducted=50, hour=8)) == ClawedBack(0, 5)
 
 
@@ -173,12 +173,12 @@ def test_one_shops_balance_does_not_cover_anothers_loss():
     assert owed(sound, shop(allocated(50), available=50)) == {"available": 50, "shops": 20}
 
 
-def test_a_recall_of_a_quarter_leaves_three_quarters():
+def test_recall_of_a_quarter_lowers_the_requirement_by_a_quarter():
     recalled = shop(allocated(50, reversed=50), clawed(clawback(50)), available=180, fees=20)
     assert owed(recalled) == {"available": 135, "shops": 15}
 
 
-def test_a_deduction_of_a_quarter_leaves_three_quarters():
+def test_deduction_of_a_quarter_lowers_the_requirement_by_a_quarter():
     later = clawed(clawback(50, deducted=50))
     found = owed(shop(later=later, in_transit=50, available=180, fees=20, clearing=-50))
     assert found == {"available": 180, "shops": 15, "clearing": -45}

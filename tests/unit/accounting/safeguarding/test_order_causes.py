@@ -1,4 +1,4 @@
-"""A posting that changes an order's money must be found for that order."""
+"""Safeguarding must link each posting that changes an order's money to that order."""
 
 from accounting.safeguarding.order_store import CAUSES_OF_ORDERS
 from ledger.posting_causes import PURPOSE_OF
