@@ -13,7 +13,7 @@ from workers.query.service.snapshots import Snapshots
 
 
 def query_tools(harness: Harness, *, per_minute: int = 10_000) -> QueryTools:
-    """Read and count with the rights of the process alone."""
+    """Return tools that read and count with only the query worker's privileges."""
     engine = harness.engine.execution_options()
     event.listen(engine, "begin", _take_role)
     snapshots = Snapshots(engine, engine, max_age_seconds=30)
@@ -26,7 +26,7 @@ def _take_role(connection: Connection) -> None:
 
 
 def send_query(harness: Harness, tools: QueryTools, shop: str, type_: str, **question: Any) -> EmittedEvent:
-    """Ask one question; return its answer."""
+    """Send one query and return its answer."""
     event_id = question.pop("event_id", None) or fresh("e")
     data = {"request_id": fresh("q")} | question
     answer_questions(tools, [an_event(f"/shops/{shop}", type_, data, event_id=event_id)])

@@ -1,4 +1,4 @@
-"""What operators see of card cases, and the runbook's remedies for a freeze without a line."""
+"""What operators see of card cases, and the runbook's remedies for a freeze without a settlement line."""
 
 import pytest
 
@@ -35,7 +35,7 @@ def overdue(shop):
     return len(listed)
 
 
-def test_a_freeze_without_a_line_is_overdue_until_one_of_the_remedies_ends_it(set_up, shop):
+def test_freeze_without_a_settlement_line_is_overdue_until_remedied(set_up, shop):
     reported, won, by_shop, by_operators = orders = [shop.order(splits=CART) for _ in range(4)]
     shop.settle(*(line("payment", order) for order in orders))
     for order in orders:
@@ -71,7 +71,7 @@ def test_a_freeze_without_a_line_is_overdue_until_one_of_the_remedies_ends_it(se
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_a_freeze_whose_chargeback_is_booked_is_not_said_to_lack_a_line(set_up, shop):
+def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(set_up, shop):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.notify(order, "dp_1", "dispute lost", 6_000, shares=A)
@@ -94,7 +94,7 @@ def test_a_freeze_whose_chargeback_is_booked_is_not_said_to_lack_a_line(set_up, 
     assert overdue(shop) == 0
 
 
-def test_trace_and_lists_name_a_freeze_before_the_settlement(set_up, shop):
+def test_trace_and_lists_show_a_freeze_before_the_settlement_arrives(set_up, shop):
     order = shop.order(splits=CART)
     shop.notify(order, "re_1", "refund refunded", 6_000, shares=A)
     trace = ("trace", "--shop", shop.id, "--order", order["order_id"])

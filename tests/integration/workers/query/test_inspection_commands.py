@@ -28,7 +28,7 @@ from tests.workflow_support.harness import Harness
 pytestmark = pytest.mark.usefixtures("topology")
 
 
-def test_balances_follow_the_money_through_sealing_and_payout(set_up: Holdfast, harness: Harness) -> None:
+def test_balances_are_correct_after_a_payout_and_a_rollup(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=100)
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=10_000)
@@ -51,7 +51,7 @@ def test_balances_follow_the_money_through_sealing_and_payout(set_up: Holdfast, 
     assert "59.00 CNY" in set_up("balances", "--shop", shop).out
 
 
-def test_a_seller_who_enrolled_and_earned_nothing_is_known(set_up: Holdfast, harness: Harness) -> None:
+def test_enrolled_seller_without_earnings_has_empty_balances(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop))
     ran = set_up("balances", "--shop", shop, "--seller", seller, "--json")
@@ -92,7 +92,7 @@ def test_trace_shows_the_order_lifecycle_in_order(set_up: Holdfast, harness: Har
     assert "7.00 CNY" in shown
 
 
-def test_trace_shows_recourse_and_mismatched_credits(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_shows_disputes_refunds_and_mismatched_credits(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 700})
     dispute = fresh("d")
@@ -111,7 +111,7 @@ def test_trace_shows_recourse_and_mismatched_credits(set_up: Holdfast, harness: 
     assert "refund_reserved" in {entry["kind"] for entry in traced["entries"]}
 
 
-def test_a_trace_says_for_what_an_order_waits(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_shows_why_an_order_is_still_held(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 700})
 
@@ -134,7 +134,7 @@ def test_a_trace_says_for_what_an_order_waits(set_up: Holdfast, harness: Harness
     assert why()[1] == "charged_back"
 
 
-def test_an_order_that_was_never_booked_is_traced_by_its_refusal(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_of_a_rejected_order_shows_its_rejection(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(protection_days=2)
     harness.send_orders(order_paid(shop, order))
@@ -164,12 +164,12 @@ def test_a_trace_of_a_withdrawal_shows_no_secret(set_up: Holdfast, harness: Harn
     assert wrong["entries"] == []
 
 
-def test_what_a_command_prints_as_json_is_one_document(set_up: Holdfast) -> None:
+def test_json_output_is_one_valid_document(set_up: Holdfast) -> None:
     for arguments in (("shop", "list"), ("audit",), ("keys", "public"), ("quarantine", "list")):
         json.loads(set_up(*arguments, "--json").out)
 
 
-def test_a_banks_line_leads_to_its_order_and_a_transfer_to_its_withdrawal(
+def test_trace_finds_an_order_by_bank_entry_and_withdrawal_by_transfer(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
@@ -226,7 +226,7 @@ def test_a_banks_line_leads_to_its_order_and_a_transfer_to_its_withdrawal(
 
 
 def _lines_in_statement(holdfast: Holdfast, shop: str) -> dict[tuple[str, str], int]:
-    """Return how much moved, by kind and the bank's line."""
+    """Return the amounts by posting kind and bank entry."""
     whole = ("--shop", shop, "--from", "2000-01-01T00:00:00Z", "--to", "2100-01-01T00:00:00Z")
     return {
         (movement["kind"], movement["bank_line"]): abs(movement["amount"])

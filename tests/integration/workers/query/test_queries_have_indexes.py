@@ -21,7 +21,7 @@ _BIG = ("bank_credits", "disputes", "events", "holds", "inbox", "payments", "pos
 
 @contextmanager
 def _explained() -> Iterator[list[str]]:
-    """Collect the plans of all that is read, by a planner that reads a whole table only where it must."""
+    """Collect the plans of all reads, with a planner that scans a whole table only where it must."""
     plans: list[str] = []
 
     def explain(connection: Connection, _cursor: Any, statement: str, values: Any, *_: Any) -> None:
@@ -67,7 +67,7 @@ def test_commands_read_no_big_table_as_a_whole(
     shop = harness.a_shop()
     order = harness.released_order(shop)
     with _explained() as plans:
-        assert main([word.format(shop=shop, order=order["order_id"]) for word in command]) == 0
+        assert main([argument.format(shop=shop, order=order["order_id"]) for argument in command]) == 0
     assert _read_as_a_whole(plans) == []
 
 
@@ -78,8 +78,8 @@ def test_the_exporter_reads_no_big_table_as_a_whole(harness: Harness) -> None:
     assert _read_as_a_whole(plans) == []
 
 
-def test_holds_not_yet_due_are_not_read_by_the_overdue_scan_or_the_exporter(harness: Harness) -> None:
-    """An index that is read from end to end grows with the books, too: the time has to bound it."""
+def test_overdue_scan_and_exporter_read_no_holds_before_they_are_due(harness: Harness) -> None:
+    """A full index scan grows with the ledger too, so the release time must limit it."""
     with _explained() as plans:
         sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _queue: 0)
         with harness.engine.connect() as connection:
@@ -99,7 +99,7 @@ def test_the_overdue_scan_looks_clawbacks_up_by_their_order(engine: Engine) -> N
 
 
 def test_a_search_for_open_reversals_reads_none_that_are_booked(engine: Engine) -> None:
-    """Every release makes that search."""
+    """Every release of a hold runs this search."""
     history = text("""
         INSERT INTO bank_debits (debit_id, bank_id, statement_line, content_hash, bank_reference, reason,
                                  amount_minor, currency, booked_at, received_at, credit_id, kind, booked_as)

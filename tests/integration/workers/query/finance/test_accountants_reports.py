@@ -57,8 +57,8 @@ def shop(harness):
     return shop
 
 
-def report(holdfast, *words):
-    ran = holdfast("report", *words)
+def report(holdfast, *arguments):
+    ran = holdfast("report", *arguments)
     assert (ran.exit_code, ran.err) == (0, "")
     return list(csv.DictReader(io.StringIO(ran.out)))
 
@@ -131,7 +131,7 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     assert shop.balances()["available"] == totals["net"]
 
 
-def test_a_quarter_ends_at_midnight_in_utc_or_in_the_given_time_zone(set_up, harness):
+def test_quarter_ends_at_midnight_in_utc_or_the_given_time_zone(set_up, harness):
     shop = harness.a_shop()
     for number, moment in enumerate(("2025-03-31T23:59:59Z", "2025-04-01T00:00:00Z", "2026-01-01T00:00:00Z")):
         harness.released_order(shop, splits={"s-1": 1_000})

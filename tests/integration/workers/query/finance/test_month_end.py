@@ -39,8 +39,8 @@ def at(clock):
     return set_clock
 
 
-def report(holdfast, *words):
-    ran = holdfast("report", *map(str, words))
+def report(holdfast, *arguments):
+    ran = holdfast("report", *map(str, arguments))
     assert ran.exit_code == 0, ran.err
     return ran
 
@@ -77,8 +77,8 @@ class Month:
             statement_closed(statement_data(self.account, str(day), *amounts, **named))
         )
 
-    def rows(self, *words):
-        return rows_of(report(self.holdfast, *words).out, currency=self.shop.currency)
+    def rows(self, *arguments):
+        return rows_of(report(self.holdfast, *arguments).out, currency=self.shop.currency)
 
     def trial_balance(self, day=LAST):
         rows = self.rows("trial-balance", "--bank-day", day)
@@ -112,7 +112,7 @@ def test_a_statement_that_arrives_after_the_period_counts_in_it(set_up, harness,
     assert set_up("report", "trial-balance", "--bank-day", str(LAST), "--as-of", str(LAST)).exit_code == 2
 
 
-def test_later_matches_leave_a_final_period_alone(set_up, harness, at):
+def test_later_matches_do_not_change_a_final_period(set_up, harness, at):
     month = Month(set_up, harness, "GBP")
     shop = month.shop
     wrong, late, first, other = (shop.order(amount) for amount in (1_000, 2_000, 3_000, 4_000))
@@ -222,7 +222,7 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harne
     assert named["held_taken_back"] == named["part_released"] == held["order_id"]
 
 
-def test_the_journal_names_the_seller_of_a_returned_fee_and_a_credits_reason(set_up, harness):
+def test_journal_names_a_returned_fees_seller_and_a_credits_reason(set_up, harness):
     shop = CardShop(harness, fee_bps=1_000, refund_days=14)
     order = shop.order(6_000)
     shop.settle(line("payment", order))
@@ -286,12 +286,14 @@ def follow_the_manual(holdfast, books, shop, day, offset):
     manual = (ROOT / "docs/finance/close-a-month.md").read_text()
     written = []
     for command in re.findall(r"\$ ((?:holdfast report (?:trial-balance|journal)|hledger) .*)", manual):
-        words = [dates.get(word) or word.replace("2026-12", str(day)) for word in command.split()]
-        if words[0] == "hledger":
-            books.run(*words)
+        arguments = [
+            dates.get(argument) or argument.replace("2026-12", str(day)) for argument in command.split()
+        ]
+        if arguments[0] == "hledger":
+            books.run(*arguments)
         else:
-            written.append(report(holdfast, *words[2:-2], "--shop", shop.id).out)
-            (books.folder / words[-1]).write_text(written[-1], encoding="utf-8")
+            written.append(report(holdfast, *arguments[2:-2], "--shop", shop.id).out)
+            (books.folder / arguments[-1]).write_text(written[-1], encoding="utf-8")
     return written
 
 
@@ -333,7 +335,7 @@ def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set
     assert len({row["bank_account"] for row in cash}) == 1
 
 
-def test_adjustments_can_begin_in_a_later_period_and_say_when_they_are_provisional(set_up, harness, at):
+def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(set_up, harness, at):
     month = Month(set_up, harness, "DKK")
     first = month.shop.order(1_000)
     second = month.shop.order(2_000)

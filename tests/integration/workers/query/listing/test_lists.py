@@ -1,4 +1,4 @@
-"""Operators list a shop's orders and sellers: by what they wait for, and page by page."""
+"""Operators list a shop's orders and sellers, filtered by state or waiting reason, and page by page."""
 
 import json
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ _READ = text("""
 
 @pytest.fixture(scope="module")
 def long_past(databases: Any, migrated_template: str) -> Iterator[Engine]:
-    """Books with one shop, all of whose many orders are released and were seen by the sweep."""
+    """A ledger with one shop, whose many orders are all released and were seen by the overdue scan."""
     name = databases.create(template=migrated_template)
     with database_engine(databases.url(name)) as engine:
         harness = Harness(engine)
@@ -51,7 +51,7 @@ def listed_ids(connection, only):
 
 
 @pytest.mark.release
-def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
+def test_every_filter_lists_each_order_that_matches_it(history: Engine) -> None:
     with history.connect() as connection:
         orders = [
             (shop, order)
@@ -76,7 +76,7 @@ def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
     "wanted",
     [value for value in (*OrderState, *Why) if value not in {OrderState.RELEASED, Why.SELLER_FROZEN}],
 )
-def test_a_filter_reads_none_of_the_orders_that_are_over(long_past: Engine, wanted: OrderState | Why) -> None:
+def test_filter_for_open_orders_reads_no_finished_orders(long_past: Engine, wanted: OrderState | Why) -> None:
     state, why = (wanted, None) if isinstance(wanted, OrderState) else (None, wanted)
     with long_past.connect() as connection:
         shop = connection.scalar(text("SELECT shop_id FROM shops"))
@@ -101,7 +101,7 @@ def test_remaining_balance_of_a_shop_reads_no_finished_orders(long_past: Engine)
         assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
 
 
-def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(
+def test_order_and_seller_lists_are_filtered_and_paginated(
     harness: Harness, database_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)

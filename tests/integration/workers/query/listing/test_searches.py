@@ -1,4 +1,4 @@
-"""Operators find disputes, withdrawals, orders and lines in suspense by what they know."""
+"""Operators search for disputes, withdrawals, orders and suspense entries."""
 
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.events import (
@@ -32,7 +32,7 @@ def make_overdue(harness, shop, dispute_id):
     )
 
 
-def test_two_operators_resolve_an_open_shops_dispute_once_it_is_overdue(set_up, harness, monkeypatch):
+def test_two_operators_can_resolve_an_overdue_dispute_of_an_active_shop(set_up, harness, monkeypatch):
     shop = harness.a_shop()
     order = disputed_order(harness, shop, "d")
     resolve = ("dispute", "resolve", shop, "d", "--part", "s-1=2.00 CNY")

@@ -1,4 +1,4 @@
-"""A seller's totals and statement give the facts, and a period that has ended keeps its figures."""
+"""A seller's totals and statement are correct, and a closed period keeps its figures."""
 
 from collections import Counter
 from contextlib import contextmanager
@@ -130,7 +130,7 @@ def test_refunds_before_and_after_the_release_lower_the_commission(cards):
 @pytest.mark.parametrize("amount", [100_00, 40_00])
 @pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("column", ["clawbacks", "refunds"])
-def test_a_won_chargeback_or_cancelled_refund_is_reversed_in_its_own_period(
+def test_won_chargeback_or_cancelled_refund_is_reversed_in_the_later_period(
     cards, column, is_released, amount
 ):
     periods = Periods(cards)
@@ -191,7 +191,8 @@ def provider_refunds(shop, seller):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("story", RETURNS)
-def test_a_return_is_a_refund_and_a_chargeback_a_clawback_in_every_order_of_events(cards, story):
+def test_provider_refunds_count_as_refunds_and_chargebacks_as_clawbacks(cards, story):
+    """The result is the same for every order of the events."""
     periods = Periods(cards)
     sellers = []
     for steps in permutations([*story.split(), "release"]):
@@ -225,7 +226,7 @@ def test_a_return_is_a_refund_and_a_chargeback_a_clawback_in_every_order_of_even
     assert found == dict.fromkeys(sellers, (100_00, refunds, clawbacks, net, undeclared))
 
 
-def test_a_refund_that_is_moved_to_its_seller_leaves_the_other_without_one(cards):
+def test_assigning_a_refund_to_one_seller_removes_it_from_the_other(cards):
     periods = Periods(cards)
     order = cards.order(splits={"a": 100_00, "s-1": 100_00})
     cards.settle(line("payment", order))
@@ -237,7 +238,7 @@ def test_a_refund_that_is_moved_to_its_seller_leaves_the_other_without_one(cards
     assert provider_refunds(cards, "a") == 30_00
 
 
-def test_a_deduction_keeps_its_column_when_the_order_becomes_mixed(cards):
+def test_earlier_refund_stays_a_refund_when_a_chargeback_follows(cards):
     periods = Periods(cards)
     order = paid(cards)
     cards.release(order)
@@ -251,7 +252,9 @@ def test_a_deduction_keeps_its_column_when_the_order_becomes_mixed(cards):
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_a_return_from_before_finalizing_stays_a_clawback_and_is_reversed_as_one(harness, cards, is_released):
+def test_provider_refund_before_finalization_is_reported_and_reversed_as_a_clawback(
+    harness, cards, is_released
+):
     periods = Periods(cards)
     order = paid(cards)
     if is_released:
@@ -264,7 +267,7 @@ def test_a_return_from_before_finalizing_stays_a_clawback_and_is_reversed_as_one
     assert periods.close() == {"clawbacks": -100_00, "fees": 10_00, "net": 90_00}
 
 
-def test_a_held_sale_that_its_provider_refunds_in_full_ends_as_refunded(harness, cards):
+def test_held_sale_fully_refunded_by_its_provider_is_reported_as_refunded(harness, cards):
     periods = Periods(cards)
     cards.settle(line("refund", paid(cards), -100_00))
     asked = {"seller_id": "s-1", "from": periods.start.isoformat(), "to": periods.now().isoformat()}
@@ -279,7 +282,7 @@ def journal(shop, start, end):
 
 
 def in_review(cards, settlement_line):
-    """Pay a settlement of one line that fits no order, and return a function that resolves it."""
+    """Pay a settlement of one line that matches no order, and return a function that resolves it."""
     settlement = cards.report(settlement_line)
     cards.entry(settlement_line["net"], f"PAYOUT {settlement}")
     named = {"name": cards.provider, "settlement": settlement, "line": settlement_line["line_id"], "why": "x"}
@@ -291,7 +294,7 @@ def in_review(cards, settlement_line):
 @pytest.mark.parametrize(
     "steps", ["capture report release", "report capture release", "capture release report"]
 )
-def test_a_capture_that_operators_resolve_later_counts_when_it_is_applied(cards, steps, reported_as):
+def test_manually_resolved_capture_counts_in_the_period_of_its_resolution(cards, steps, reported_as):
     periods = Periods(cards)
     order = cards.order(100_00)
     refund(cards, order, 40_00)
@@ -315,7 +318,7 @@ def test_a_capture_that_operators_resolve_later_counts_when_it_is_applied(cards,
     assert {line["order_id"] for line in january if line["kind"] == "line_claimed"} == {order["order_id"]}
 
 
-def test_a_line_that_is_resolved_twice_keeps_each_periods_order(harness, cards):
+def test_line_resolved_twice_keeps_its_order_id_in_each_closed_period(harness, cards):
     periods = Periods(cards)
     first = cards.order(100_00)
     second = cards.order(40_00)
@@ -333,7 +336,7 @@ def test_a_line_that_is_resolved_twice_keeps_each_periods_order(harness, cards):
     assert audit_findings(harness.engine) == {}
 
 
-def test_a_capture_that_operators_take_from_an_order_stays_in_its_closed_period(cards):
+def test_capture_moved_to_another_order_stays_in_its_closed_period(cards):
     periods = Periods(cards)
     order = cards.order(100_00)
     other = cards.order(60_00)
@@ -356,7 +359,7 @@ def test_a_card_order_that_is_refunded_before_its_settlement_is_a_sale(cards):
     assert periods.close() == SALE | {"refunds": 100_00}
 
 
-def test_what_a_buyer_deducts_from_the_transfer_is_no_sale(transfers):
+def test_refund_deducted_from_the_buyers_transfer_is_excluded_from_gross_sales(transfers):
     periods = Periods(transfers)
     order = transfers.order(120_00)
     refund(transfers, order, 20_00)
@@ -366,7 +369,7 @@ def test_what_a_buyer_deducts_from_the_transfer_is_no_sale(transfers):
 
 
 @pytest.mark.parametrize("parts", [[100_00], [60_00, 40_00]])
-def test_a_refunded_order_counts_once_it_is_paid_and_stays_after_a_recall(transfers, parts):
+def test_refunded_order_is_a_sale_once_paid_even_after_a_recall(transfers, parts):
     periods = Periods(transfers)
     order = transfers.order(100_00)
     refund(transfers, order, 100_00)
@@ -399,7 +402,7 @@ def test_an_undone_match_changes_no_earlier_period(transfers):
     assert periods.close() == {}
 
 
-def test_a_credit_is_shown_beside_the_sale(cards):
+def test_seller_credit_is_reported_separately_from_sales(cards):
     periods = Periods(cards)
     cards.release(paid(cards))
     named = {"shop": cards.id, "seller": "s-1", "currency": cards.currency, "why": "voucher"}
@@ -407,7 +410,7 @@ def test_a_credit_is_shown_beside_the_sale(cards):
     assert periods.close() == SALE | {"fees": 10_00, "net": 90_00, "credits": 20_00}
 
 
-def test_a_balance_that_is_carried_over_is_no_sale_or_credit_and_stays_in_its_period(transfers):
+def test_carried_over_balance_is_reported_separately_in_its_own_period(transfers):
     periods = Periods(transfers)
     entry = transfers.entry(30_00)
     assert periods.close() == {}
@@ -418,7 +421,7 @@ def test_a_balance_that_is_carried_over_is_no_sale_or_credit_and_stays_in_its_pe
     assert periods.close() == {"clawbacks": 5_00, "net": -5_00}
 
 
-def test_a_fee_that_takes_the_whole_price_is_returned_and_restored(harness):
+def test_full_price_commission_is_returned_on_chargeback_and_restored_on_reversal(harness):
     shop = CardShop(harness, fee_bps=10_000)
     periods = Periods(shop)
     order = paid(shop)

@@ -25,7 +25,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
         yield pair
 
 
-def test_a_replica_answers_as_of_what_it_has_replayed_and_not_at_all_when_it_is_too_far_behind(
+def test_replica_answers_as_of_its_replay_position_unless_it_lags_too_far(
     pair: PostgresPair,
 ) -> None:
     with ExitStack() as leaving:

@@ -110,7 +110,7 @@ def scan(svg):
         ("TR330006100519786457841326", "TGBATRIS", False),
     ],
 )
-def test_a_qr_code_needs_a_sepa_account_and_outside_the_eea_a_bic(harness, iban, bic, has_code):
+def test_qr_code_needs_sepa_and_outside_the_eea_a_bic(harness, iban, bic, has_code):
     choose(harness, register(harness, iban), bic=bic)
     shop = harness.a_shop()
     shown = instructions(harness, shop, place(harness, shop))
@@ -161,7 +161,7 @@ def test_refunds_and_credits_lower_the_amount_that_is_due(harness):
     assert instructions(harness, shop, order) is None
 
 
-def test_a_cancelled_refunded_or_card_order_has_none(harness):
+def test_cancelled_refunded_or_card_order_has_no_payment_instructions(harness):
     choose(harness)
     shop = harness.a_shop()
     cards = CardShop(harness, currency="EUR")
@@ -192,7 +192,7 @@ def test_a_shop_without_a_prefix_is_paid_only_into_its_collection_account(harnes
     assert instructions(harness, other, place(harness, other))["iban"] == OURS
 
 
-def test_only_the_chosen_open_account_is_named_and_the_simulated_one_before_that(harness):
+def test_instructions_name_the_chosen_open_account_or_the_simulated_default(harness):
     shop = harness.a_shop()
     order = place(harness, shop)
     assert instructions(harness, shop, order)["iban"] == "NL41MOCK0000000001"
@@ -213,7 +213,7 @@ def test_production_never_names_the_simulated_account(harness):
         assert find_payment_instructions(connection, [key]) == {}
 
 
-def test_buyers_are_sent_only_to_a_registered_clients_account_in_their_currency(harness):
+def test_buyers_account_must_be_a_registered_client_account_in_that_currency(harness):
     own = register(harness, fresh("own"), purpose="own")
     for account, currency, cause in (
         (own, "EUR", "clients'"),

@@ -33,7 +33,7 @@ def _now(harness: Harness) -> str:
 
 
 def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
-    """Released, withdrawn, charged back and owed: the statement adds up to the balance."""
+    """After a release, a withdrawal, a chargeback and a debt, the statement adds up to the balance."""
     shop = harness.a_shop(fee_bps=100)
     platform = harness.platform(shop)
     tools = query_tools(harness)
@@ -103,7 +103,7 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     assert payout["state"] in {"submitted", "settled"}
 
 
-def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harness):
+def test_balance_shows_holdback_and_next_release_even_for_a_frozen_seller(harness):
     shop = harness.a_shop(fee_bps=100)
     tools = query_tools(harness)
     seller = harness.a_seller(harness.platform(shop), available=10_000)
@@ -153,8 +153,8 @@ def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
     assert ask("balance.requested", cursor="W10")["reason"] == "invalid_data"
 
 
-def test_questions_that_come_together_share_their_statements_and_not_their_answers(harness: Harness) -> None:
-    """Two shops have a seller and an order of one name."""
+def test_batched_queries_share_sql_statements_but_get_their_own_answers(harness: Harness) -> None:
+    """Two shops use the same seller id and order id."""
     amounts = {harness.a_shop(): 100, harness.a_shop(): 200}
     tools = query_tools(harness)
     for shop, amount in amounts.items():
@@ -183,7 +183,7 @@ def _in_days(harness: Harness, days: int) -> str:
     return (moment.astimezone(UTC) + timedelta(days=days)).isoformat()
 
 
-def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness) -> None:
+def test_pages_share_one_snapshot_time_and_list_each_item_once(harness: Harness) -> None:
     shop = harness.a_shop(funding="announced")
     tools = query_tools(harness)
     orders = [
@@ -227,7 +227,7 @@ def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness)
     assert "next" not in rest
 
 
-def test_events_come_again_in_their_order_and_then_their_number(harness: Harness) -> None:
+def test_requested_events_are_republished_in_order_followed_by_their_count(harness: Harness) -> None:
     shop = harness.a_shop()
     tools = query_tools(harness)
     since = _now(harness)
@@ -262,10 +262,10 @@ def test_one_query_scans_a_limited_number_of_events_however_few_match(
     assert "next" not in second.data
 
 
-def test_repeated_query_gets_the_same_answer_for_a_week_and_a_new_query_a_new_one(
+def test_repeated_query_gets_the_same_answer_for_a_week(
     harness: Harness,
 ) -> None:
-    """Suspended or not; and a shop that asks too much hears so."""
+    """That holds for a suspended shop too. A new query gets a new answer, and one over quota is rejected."""
     shop = harness.a_shop(state="suspended")
     tools = query_tools(harness, per_minute=3)
     question = {"request_id": "q-1", "order_id": "none", "event_id": fresh("e")}

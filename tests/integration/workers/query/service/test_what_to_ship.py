@@ -1,4 +1,8 @@
-"""`kept` in an order's status, read with the query worker's rights. The cart is A 60.00 and B 40.00."""
+"""
+`kept` in an order's status is each seller's amount that the buyer still pays for, and so may be shipped.
+
+It is read with the query worker's rights. The cart is A 60.00 and B 40.00.
+"""
 
 import pytest
 
@@ -30,7 +34,7 @@ def kept(harness):
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_a_dispute_stops_its_sellers_part_until_it_is_won(shop, kept, is_released):
+def test_disputed_sellers_part_does_not_ship_until_the_dispute_is_won(shop, kept, is_released):
     order = shop.order(splits=CART)
     shop.notify(order, "dp", "inquiry open", 6_000, shares=A)
     assert kept(shop, order) == [6_000, 4_000]
@@ -57,7 +61,7 @@ def test_a_wholly_charged_back_order_ships_once_its_dispute_is_won(shop, kept):
     assert kept(shop, order) == [6_000, 4_000]
 
 
-def test_refunds_count_once_before_the_order_is_funded(shop, kept):
+def test_refunds_before_funding_lower_the_amount_to_ship_once(shop, kept):
     order = shop.order_data(splits=CART)
     shop.notify(order, "re_1", "refund refunded", 1_000, shares={"b": 1_000})
     shop.harness.send_orders(order_paid(shop.id, order))
@@ -71,14 +75,14 @@ def test_refunds_count_once_before_the_order_is_funded(shop, kept):
     assert kept(shop, order) == [0, 0]
 
 
-def test_a_suspended_shops_notice_counts_while_it_waits(shop, kept):
+def test_suspended_shops_pending_notice_lowers_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
     shop.notify(order, "dp", "dispute lost", 6_000, shares=A)
     assert kept(shop, order) == [0, 4_000]
 
 
-def test_a_notice_that_waits_makes_nothing_ship(shop, kept):
+def test_pending_notice_never_raises_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.notify(order, "re", "refund refunded", 6_000, shares=A)
     shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
@@ -88,7 +92,7 @@ def test_a_notice_that_waits_makes_nothing_ship(shop, kept):
     assert kept(shop, order) == [0, 4_000]
 
 
-def test_an_assigned_case_counts_once_before_and_after_its_line(shop, kept):
+def test_assigned_card_loss_counts_once_before_and_after_its_settlement(shop, kept):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.notify(order, "dp_1", "dispute lost", 2_000)
@@ -99,7 +103,7 @@ def test_an_assigned_case_counts_once_before_and_after_its_line(shop, kept):
     assert kept(shop, order) == [4_000, 0]
 
 
-def test_a_resolution_hides_no_other_sellers_refund(shop, kept):
+def test_dispute_resolution_does_not_hide_another_sellers_refund(shop, kept):
     order = shop.order(splits=CART)
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["a"]))
     resolution = {"dispute_id": "d-1", "refunds": [{"seller_id": "a", "amount": 1_000}]}
@@ -108,7 +112,7 @@ def test_a_resolution_hides_no_other_sellers_refund(shop, kept):
     assert kept(shop, order) == [5_000, 0]
 
 
-def test_a_buyers_dispute_stops_its_part_beside_a_case(shop, kept):
+def test_buyers_dispute_stops_shipping_its_part_alongside_a_card_refund(shop, kept):
     order = shop.order(splits=CART)
     shop.notify(order, "re", "refund refunded", 5_000, shares={"a": 3_000, "b": 2_000})
     assert kept(shop, order) == [3_000, 2_000]
@@ -116,7 +120,7 @@ def test_a_buyers_dispute_stops_its_part_beside_a_case(shop, kept):
     assert kept(shop, order) == [3_000, 0]
 
 
-def test_a_chargeback_counts_without_a_notice_also_after_the_release(shop, kept):
+def test_chargeback_without_a_notice_lowers_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.settle(line("chargeback", order, -1_000))
@@ -126,7 +130,7 @@ def test_a_chargeback_counts_without_a_notice_also_after_the_release(shop, kept)
     assert kept(shop, order) == [3_000, 2_000]
 
 
-def test_a_transfer_order_ships_once_it_is_paid_and_while_it_is_not_disputed(harness, kept):
+def test_transfer_order_ships_only_while_paid_and_undisputed(harness, kept):
     shop = HandlerShop(harness, fee_bps=1_000)
     harness.execute("UPDATE shops SET refund_days = 30 WHERE shop_id = :id", id=shop.id)
     order = shop.order(splits=CART)

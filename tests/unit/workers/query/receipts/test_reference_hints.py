@@ -21,5 +21,7 @@ from workers.query.receipts.reference_hints import likeness
         ("包裹", "ACME 3001", None),
     ],
 )
-def test_a_hint_says_how_they_are_alike(quoted: str, reference: str, like: str | None) -> None:
+def test_hint_classifies_how_a_quoted_reference_resembles_an_orders(
+    quoted: str, reference: str, like: str | None
+) -> None:
     assert likeness(quoted, reference) == like

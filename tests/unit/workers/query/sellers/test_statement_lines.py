@@ -1,4 +1,4 @@
-"""Every form of a seller's statement has all that a line says."""
+"""Every format of a seller's statement has all the fields of an entry."""
 
 import re
 from datetime import UTC, datetime
@@ -29,7 +29,7 @@ NAMES = set(
 )
 
 
-def test_a_line_leaves_out_the_figures_that_are_0():
+def test_statement_entry_omits_zero_figures():
     sale = Figures(orders=1, gross=100_00, fees=6_00, refunds=40_00)
     line = SellerMovement(
         at=NOON,

@@ -1,4 +1,4 @@
-"""How much a shop may ask, what fits on a page, and where the next one begins."""
+"""Query quotas, page limits, cursors, and the newest time that a query can be answered for."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -35,7 +35,7 @@ class _Item(BaseModel):
     text: str
 
 
-def test_a_page_ends_before_its_bounds_and_divides_no_group() -> None:
+def test_page_stays_within_its_limits_and_splits_no_group() -> None:
     small = [_Item(text="x")]
     large = [_Item(text="x" * 20_000)]
     assert count_fitting([small] * MAX_ITEMS) == MAX_ITEMS
@@ -46,7 +46,7 @@ def test_a_page_ends_before_its_bounds_and_divides_no_group() -> None:
     assert count_fitting([]) == 0
 
 
-def test_a_cursor_comes_back_as_it_was_and_nothing_else_does() -> None:
+def test_cursor_round_trips_and_an_invalid_cursor_is_refused() -> None:
     after = ("s-" + '"\\' * 31, "EUR")
     text = write_cursor(NOON, after)
     assert read_cursor(text, parts=2, now=NOON) == Cursor(NOON, after)
@@ -58,11 +58,11 @@ def test_a_cursor_comes_back_as_it_was_and_nothing_else_does() -> None:
 
 
 @pytest.mark.parametrize(("ahead", "refused"), [(-1, False), (0, False), (1, True)])
-def test_future_times_are_not_answered(ahead: int, refused: bool) -> None:  # noqa: FBT001 - a parameter
+def test_query_as_of_a_future_time_is_refused(ahead: int, refused: bool) -> None:  # noqa: FBT001 - a parameter
     assert (validate_moment("as_of", NOON + timedelta(microseconds=ahead), NOON) is not None) == refused
 
 
-def test_a_time_is_settled_when_all_that_had_begun_by_then_is_over() -> None:
+def test_time_is_settled_once_all_transactions_open_then_have_ended() -> None:
     first, second, third = (NOON + timedelta(seconds=seconds) for seconds in range(3))
     samples = [(first, frozenset({"a"})), (second, frozenset({"a", "b"})), (third, frozenset({"b", "c"}))]
     assert newest_settled(samples, frozenset({"a", "b"})) is None
