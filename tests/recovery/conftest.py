@@ -59,14 +59,14 @@ def system(postgres: ArchivedPostgres, broker: LosableBroker, tmp_path: Path) ->
 
 
 @pytest.fixture
-def say(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
+def print_progress(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
     """Print progress for `make drill`."""
 
-    def say_it(line: str) -> None:
+    def print_line(line: str) -> None:
         with capsys.disabled():
             print(f"  {line}", flush=True)  # noqa: T201 - it is a drill, people watch
 
-    return say_it
+    return print_line
 
 
 @pytest.fixture

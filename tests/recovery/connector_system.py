@@ -151,7 +151,8 @@ class Site:
 
     def list_of_the_bank(self):
         rows = [
-            f"{file.message_id},{payment.end_to_end_id},{payment.amount_minor / 100:.2f},EUR,{payment.payee_account}\n"
+            f"{file.message_id},{payment.end_to_end_id},"
+            f"{payment.amount_minor / 100:.2f},EUR,{payment.payee_account}\n"
             for file in self.files()
             for payment in file.payments
         ]

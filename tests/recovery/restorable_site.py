@@ -1,4 +1,4 @@
-"""A shop and its sellers on a database that is restored to a marked moment, and operators' remedies."""
+"""A shop and its sellers on a database that is restored to a chosen moment, and operators' remedies."""
 
 from tests.recovery.restored_system import database_time, report
 from tests.workflow_support.events import PASSWORD

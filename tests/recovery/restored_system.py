@@ -74,9 +74,9 @@ def wait_until_booked(system, event_ids):
 
 
 def report(system: System) -> tuple[bool, dict[str, list[dict[str, str]]]]:
-    """Return what `holdfast recover report` leaves to people, by kind."""
-    exit_code, said = system._terminal.run(["recover", "report", "--json"])
-    emitted = json.loads(said)
+    """Return the findings of `holdfast recover report` that need manual review, by kind."""
+    exit_code, output = system._terminal.run(["recover", "report", "--json"])
+    emitted = json.loads(output)
     assert (exit_code == 0) == emitted["ok"]
     decisions: dict[str, list[dict[str, str]]] = {}
     for decision in emitted["decisions"]:
@@ -105,7 +105,7 @@ def database_time(postgres: ArchivedPostgres) -> datetime:
 
 
 def emitted_for_holds(shop: Shop) -> dict[str, set[tuple[str, tuple[str, ...]]]]:
-    """By order, each different thing that was told of its holding: event id and hold ids."""
+    """Return the distinct `order.held` events of each order, as event id and hold ids."""
     emitted: dict[str, set[tuple[str, tuple[str, ...]]]] = defaultdict(set)
     for event in shop.received:
         if event.type == "order.held":
@@ -115,10 +115,10 @@ def emitted_for_holds(shop: Shop) -> dict[str, set[tuple[str, tuple[str, ...]]]]
 
 
 def is_recovered(system: System) -> bool:
-    """Tell whether what the marks showed to be forgotten is heard again."""
+    """Return whether a data loss was detected and every loss has been replayed."""
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"]) as connection:
         losses = connection.execute("SELECT state FROM forgotten").fetchall()
-    # Where nothing is unknown, payouts go on by themselves, and that ends it.
+    # Without findings, payouts resume automatically, which ends the loss.
     return bool(losses) and {state for (state,) in losses} <= {"replayed", "ended"}
 
 

@@ -43,7 +43,7 @@ def system(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) ->
 
 
 class Load:
-    """A shop that goes on publishing orders, over a connection of its own, until it is told to stop."""
+    """A shop that keeps publishing orders, over its own connection, until it is stopped."""
 
     def __init__(self, system: System, shop: Shop) -> None:
         self.orders: list[dict[str, Any]] = []
@@ -71,7 +71,7 @@ class Load:
 
 
 @pytest.mark.timeout(900)
-def test_after_a_lagging_failover_every_answered_order_is_held_again_and_nothing_is_paid_twice(
+def test_lagging_failover_restores_every_acknowledged_order_and_pays_nothing_twice(
     system: System, pair: PostgresPair
 ) -> None:
     shop = system.a_shop()
@@ -103,7 +103,7 @@ def test_after_a_lagging_failover_every_answered_order_is_held_again_and_nothing
     assert len(emitted) == len(load.orders) + 1
     assert all(len(different) == 1 for different in emitted.values()), "one order, one answer, the same holds"
     eventually(lambda: report(system) == (True, {}), "every transfer of the bank is known")
-    # Nobody has to say so: payouts go on by themselves.
+    # Payouts resume automatically.
     for withdrawal in [*withdrawals, *in_flight]:
         shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, timeout_s=180)
     paid = ids_at_bank(system)
@@ -118,7 +118,7 @@ def held_orders(pair: PostgresPair) -> list[tuple[str]]:
 
 
 @pytest.mark.timeout(900)
-def test_a_replay_after_a_possible_broker_restart_names_the_gap_and_leaves_payouts_paused(
+def test_possible_broker_restart_is_reported_and_keeps_payouts_stopped(
     system: System, pair: PostgresPair
 ) -> None:
     shop = system.a_shop()

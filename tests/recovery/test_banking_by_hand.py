@@ -1,4 +1,4 @@
-"""Two operators and their online banking run whole processes, also through the loss of the machine."""
+"""Two operators run an installation by online banking, with real processes, and lose its machine."""
 
 import json
 import secrets
@@ -166,7 +166,7 @@ def site(postgres, broker, tmp_path):
         yield site
 
 
-def test_operators_who_bank_by_hand_pay_each_withdrawal_once_although_the_machine_is_lost(site, tmp_path):
+def test_manual_banking_pays_each_withdrawal_once_despite_a_lost_machine(site, tmp_path):
     with running_portal(tmp_path, iso.OURS, days=steps.BANK_DAYS) as portal, chromium() as open_tab:
         operators = steps.Operators(open_tab, site.ada, site.ben)
         steps.fund_orders_with_an_export(site, operators, portal)

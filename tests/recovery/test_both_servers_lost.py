@@ -57,7 +57,7 @@ def test_the_manual_recovers_from_the_loss_of_both_servers(site):
     queue_a_credit(site, run)
     [(moment,)] = site.sql("SELECT clock_timestamp()")
     with site.machine.running(run):
-        lost = trade_on(site, shop)
+        lost = trade_after_restore_point(site, shop)
     lose_both_servers(site, moment)
 
     site.values["2026-11-22T14:05:00Z"] = f"{moment - timedelta(days=1):%Y-%m-%dT%H:%M:%SZ}"
@@ -116,7 +116,7 @@ def queue_a_credit(site, run):
             connector.terminate()
 
 
-def trade_on(site, shop):
+def trade_after_restore_point(site, shop):
     """What the restore loses: a carry-over, two payouts from it, a password change and an order."""
     (site.folder / "balances.csv").write_text("seller_id,amount,currency\ns-2,300,EUR\ns-3,200,EUR\n")
     site.values["2026-11-23/7"] = site.entry_of(50_000)

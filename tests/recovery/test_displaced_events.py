@@ -1,6 +1,7 @@
 """
-After a real restore, newer events take the place of lost ones. Nothing is paid until operators have followed
-docs/operate/lost-events.md, and then everybody has the right money.
+After a real restore, newer events take the place of lost ones.
+
+Nothing is paid until operators have followed docs/operate/lost-events.md. All balances are then correct.
 """
 
 import pytest
@@ -131,7 +132,7 @@ def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, 
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_requests_that_wait_for_the_second_pass_are_compared_too(system, postgres):
+def test_requests_deferred_to_the_second_replay_pass_are_checked_for_displacement(system, postgres):
     """Their money is in a lost order, which stays unheld for as long as the escrow worker is down."""
     site = Site(system, postgres)
     shop = site.shop
@@ -165,7 +166,7 @@ def test_requests_that_wait_for_the_second_pass_are_compared_too(system, postgre
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_disputes_and_refunds_that_overtake_a_lost_release_or_payout(system, postgres):
+def test_disputes_and_refunds_overtaking_a_lost_payout_end_with_correct_balances(system, postgres):
     """Each seller was paid 100.00, and then a buyer disputes the order or gets 30.00 back."""
     site = Site(system, postgres, "--refund-days", "90")
     shop = site.shop

@@ -28,7 +28,7 @@ def register_on_the_page(shop, page_key, seller):
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_the_relay_names_the_seller_and_the_thief_is_not_paid(system, postgres):
+def test_displaced_passkey_is_reported_and_the_thief_is_not_paid(system, postgres):
     shop = system.a_shop()
     page_key = Ed25519Key()
     relay = system.processes["relay"]

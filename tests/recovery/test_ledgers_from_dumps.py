@@ -40,14 +40,14 @@ def load_dump(server: PrivatePostgres, source_url: str, target_url: str) -> None
 
 
 def trade(harness: Harness, shop: str) -> None:
-    """A release of 10,000 for one seller, sealed if it may be."""
+    """Release 10,000 to one seller, and roll it up if that is allowed."""
     harness.released_order(shop, splits={"s-1": 10_000})
     wait_for_autovacuum(harness.engine)
     with harness.engine.begin() as connection:
         roll_up_postings(connection)
 
 
-def what_objects(engine: Engine) -> set[str]:
+def parts_that_ask_for_a_rebuild(engine: Engine) -> set[str]:
     """Return the parts of Holdfast that ask for `recover rebuild-rollup` on the environment's database."""
     environment = Environment(Resource.DATABASE)
     reports = {
@@ -66,7 +66,7 @@ def what_objects(engine: Engine) -> set[str]:
 
 
 @pytest.mark.timeout(120)
-def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
+def test_ledger_from_a_dump_is_detected_and_correct_after_rollup_rebuild(
     database_url: str, young_server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     with database_engine(database_url) as engine:
@@ -90,7 +90,7 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
     with database_engine(target) as engine:
         with engine.connect() as connection:
             assert belongs_to_another_server(connection)
-        assert what_objects(engine) == {"worker start", "running worker", "command", "doctor"}
+        assert parts_that_ask_for_a_rebuild(engine) == {"worker start", "running worker", "command", "doctor"}
         harness = Harness(engine)
         harness.released_order(shop, splits={"s-1": 10_000})
         with engine.connect() as connection:
@@ -98,7 +98,7 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
         assert balance.available == 10_005, "what is booked here counts as sealed, and is missing from sums"
         assert cli.main(["recover", "reseal", "--why", "loaded from a dump", "--operator", "ada"]) == 0
         assert cli.main(["recover", "reseal", "--why", "again", "--operator", "ada"]) == 0
-        assert what_objects(engine) == set()
+        assert parts_that_ask_for_a_rebuild(engine) == set()
         trade(harness, shop)
         harness.close()
         for chain in (chain_postings, chain_records):
@@ -117,10 +117,13 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
 
 @pytest.mark.release
 @pytest.mark.timeout(240)
-def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(
+def test_rollup_rebuild_needs_the_owner_and_chains_every_posting(
     database_url: str, young_server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each has a login of their own, and the young server outgrows the old one before the relay comes."""
+    """
+    Each role has its own login, and the new server's transaction ids pass the old one's before the relay
+    runs.
+    """
     with database_engine(database_url) as engine:
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.execute(text(GROW_OLD))
@@ -175,7 +178,7 @@ def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(
 
 
 def young_logins(server: PrivatePostgres) -> dict[str, str]:
-    """Give a server an owner who is nobody special, and a login of each kind; return their URLs."""
+    """Create an owner who is no superuser, and a login for each role; return their URLs."""
     urls = {}
     with psycopg.connect(server.url("holdfast"), autocommit=True) as connection:
         for statement in role_statements(read_schema()):

@@ -149,7 +149,7 @@ def test_a_snapshot_of_the_whole_machine_is_declared_as_a_loss(site):
 
 
 @pytest.mark.release
-def test_a_withdrawal_that_takes_the_id_of_a_lost_payout_is_not_settled_by_it(site):
+def test_lost_payout_does_not_settle_a_withdrawal_that_reuses_its_id(site):
     system = site.open().system
     shop = site.shop
     site.pay("w-1", "s-a", 90_000)
@@ -179,7 +179,7 @@ def test_a_withdrawal_that_takes_the_id_of_a_lost_payout_is_not_settled_by_it(si
 
 
 @pytest.mark.release
-def test_a_lost_payout_whose_withdrawal_id_nobody_knows_is_charged_to_its_seller(site):
+def test_lost_payout_with_an_unknown_withdrawal_id_is_charged_to_its_seller(site):
     """The seller withdrew on the seller page, and the shop had not fetched that event yet."""
     system = site.open(with_copy=True).system
     shop = site.shop

@@ -173,7 +173,7 @@ def query(server, statement):
 
 
 def load_without_roles(site):
-    """Whoever loads the database alone is sent to the page, and `init` creates no roles in its way."""
+    """Loading only the database gives errors that cite the page, and `init` creates no conflicting roles."""
     with psycopg.connect(site.new.url("postgres"), autocommit=True) as new:
         new.execute(f"CREATE ROLE admin LOGIN CREATEROLE PASSWORD '{site.servers.password}'".encode())
         new.execute("CREATE DATABASE holdfast OWNER admin")

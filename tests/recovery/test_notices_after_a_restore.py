@@ -12,7 +12,7 @@ from tests.workflow_support.system_cards import Provider
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_a_lost_notice_freezes_again_and_does_not_replace_the_sellers_of_a_newer_one(system, postgres):
+def test_lost_notice_freezes_again_without_overriding_a_newer_notice(system, postgres):
     site = Site(system, postgres, "--period-starts", "delivery", "--delivery-days", "90")
     shop = site.shop
     provider = Provider(system, site.shop)

@@ -101,7 +101,7 @@ def api(system, tmp_path):
 
 
 def lose_the_registrations(system, postgres, kept, *others):
-    """Trade up to the outage, and return the restore point. Only `kept` has the term by then."""
+    """Trade up to the outage, and return the restore point. Only `kept` requires passkeys by then."""
     for market in (kept, *others):
         enrol(market.shop, "registered", "replaced")
         an_order(system, market.shop, dict.fromkeys(SELLERS, 9_000))
@@ -134,8 +134,8 @@ def lose_the_registrations(system, postgres, kept, *others):
 
 @pytest.mark.release
 @pytest.mark.timeout(1200)
-def test_a_restore_lets_no_thief_past_a_passkey(system, postgres, api):
-    """One shop keeps its term. Two lose it, and operators set it again for one, ahead of the replay."""
+def test_restore_does_not_let_a_thief_bypass_a_passkey(system, postgres, api):
+    """One shop keeps its passkey requirement. Two lose it; operators restore one before the replay."""
     markets = [Market(*a_shop_with_schedules(system, api)) for _ in range(3)]
     restore_point = lose_the_registrations(system, postgres, *markets)
 

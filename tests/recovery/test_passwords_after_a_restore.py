@@ -44,7 +44,7 @@ def send_newer_requests(shop, moment):
 
 @pytest.mark.release
 @pytest.mark.timeout(1200)
-def test_a_restore_changes_nobodys_password(system, postgres):
+def test_password_requests_get_the_same_answers_despite_a_restore(system, postgres):
     shop = system.a_shop()
     processes = system.processes
     enrol(shop, *(f"{who}-{moment}" for who in ("robbed", "eager", "paid") for moment in MOMENTS))

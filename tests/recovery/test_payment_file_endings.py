@@ -108,7 +108,7 @@ def test_each_seller_is_paid_once_after_three_files_went_wrong(site):
 @pytest.mark.release
 @pytest.mark.parametrize("restored_to", ["before the decision", "before the withdrawal"])
 @pytest.mark.parametrize("go_wrong", CASES)
-def test_decision_outlasts_a_restore(site, go_wrong, restored_to):
+def test_operators_decision_on_a_payment_file_survives_a_restore(site, go_wrong, restored_to):
     withdrawal, event, paid = CASES[go_wrong]
     site.moment = database_time(site.postgres)
     command = go_wrong(site)

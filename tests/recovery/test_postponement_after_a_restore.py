@@ -13,7 +13,7 @@ from tests.workflow_support.system import sql
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
+def test_lost_postponement_is_replayed_and_the_buyer_can_still_dispute(system, postgres):
     terms = ("--period-starts", "delivery", "--delivery-days", "60", "--postpone-days", "730")
     site = Site(system, postgres, *terms)
     shop = site.shop
@@ -51,7 +51,7 @@ def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_a_newer_postponement_that_overtakes_a_lost_release_and_payout_is_ended(system, postgres):
+def test_operators_can_end_a_postponement_that_overtook_a_lost_payout(system, postgres):
     site = Site(
         system, postgres, "--period-starts", "delivery", "--delivery-days", "1", "--postpone-days", "730"
     )

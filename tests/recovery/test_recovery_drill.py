@@ -31,14 +31,14 @@ pytestmark = pytest.mark.release
 
 
 @pytest.fixture
-def narrate(say: Callable[[str], None]) -> Callable[[str], None]:
-    """Only `make drill` wants to read it."""
-    return say if "HOLDFAST_DRILL" in os.environ else lambda _line: None
+def narrate(print_progress: Callable[[str], None]) -> Callable[[str], None]:
+    """Print progress, but only for `make drill`."""
+    return print_progress if "HOLDFAST_DRILL" in os.environ else lambda _line: None
 
 
 @dataclass(frozen=True, slots=True)
-class Afterwards:
-    """What happens after the moment that is restored: two orders, three payouts and a refund."""
+class LostActivity:
+    """The activity after the restore point: two orders, three payouts and a refund."""
 
     late_order: dict[str, Any]
     refunded_order: dict[str, Any]
@@ -48,7 +48,7 @@ class Afterwards:
     never_resent: str
 
 
-def go_on(system: System, shop: Shop) -> Afterwards:
+def trade_after_restore_point(system: System, shop: Shop) -> LostActivity:
     late_order = an_order(system, shop, {BEN: 6_000})
     from_old_money = shop.withdraws(ADA, 2_500)
     never_resent = shop.withdraws(ADA, 6_000)
@@ -56,7 +56,7 @@ def go_on(system: System, shop: Shop) -> Afterwards:
     refunded_order = a_held_order(shop, {ADA: 5_000})
     refund = a_refund(system, shop, refunded_order, ADA)
     settled(shop, from_old_money, from_new_money, never_resent)
-    return Afterwards(
+    return LostActivity(
         late_order=late_order,
         refunded_order=refunded_order,
         refund=refund,
@@ -89,15 +89,15 @@ def start_again(system: System, shop: Shop) -> None:
         process.wait_until_ready()
 
 
-def adopt_payout(system: System, shop: Shop, withdrawal: str) -> None:
+def import_payout(system: System, shop: Shop, withdrawal: str) -> None:
     adopt = ("recover", "adopt", "payout", "--shop", shop.id, "--withdrawal", withdrawal)
     adopt += ("--seller", ADA, "--destination", "d-1", "--why", "the shop has lost it")
     system.holdfast_of_the_owner((*adopt, "--dry-run"), adopt, adopt)
     settled(shop, withdrawal)
 
 
-def hear_statement_again(system: System, *orders: dict[str, Any]) -> None:
-    """Let the bank say its statement again, until the credits of these orders wait for them."""
+def republish_statement(system: System, *orders: dict[str, Any]) -> None:
+    """Have the bank republish its statement, until the credits of these orders are in suspense."""
     httpx.post(f"{system.bank_url}/statement/again", timeout=30).raise_for_status()
     wanted = {order["bank_reference"] for order in orders}
     for _ in range(300):
@@ -107,26 +107,25 @@ def hear_statement_again(system: System, *orders: dict[str, Any]) -> None:
     assert {decision["subject"] for decision in decisions["credit_without_order"]} == wanted
 
 
-def say_again(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], forgotten: Afterwards) -> None:
-    """Orders first, then what is about them, and withdrawals once their money is released."""
+def resend(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], lost: LostActivity) -> None:
+    """Resend orders first, then events about them, and withdrawals once their money is released."""
     orders = [message for message in again if message.routing_key == "order.paid"]
     others = [
         message for message in again if message.routing_key not in {"order.paid", "withdrawal.requested"}
     ]
     shop.publish(*orders)
-    shop.wait_for_event("order.funded", order_id=forgotten.refunded_order["order_id"])
+    shop.wait_for_event("order.funded", order_id=lost.refunded_order["order_id"])
     shop.publish(*others)
-    shop.wait_for_event("refund.accepted", refund_id=forgotten.refund)
-    for order in (waiting, forgotten.late_order, forgotten.refunded_order):
+    shop.wait_for_event("refund.accepted", refund_id=lost.refund)
+    for order in (waiting, lost.late_order, lost.refunded_order):
         shop.wait_for_event("hold.released", order_id=order["order_id"], timeout_s=60)
     withdrawals = [
         message
         for message in again
-        if message.routing_key == "withdrawal.requested"
-        and forgotten.never_resent.encode() not in message.body
+        if message.routing_key == "withdrawal.requested" and lost.never_resent.encode() not in message.body
     ]
     shop.publish(*withdrawals)
-    for withdrawal in (forgotten.from_old_money, forgotten.from_new_money):
+    for withdrawal in (lost.from_old_money, lost.from_new_money):
         shop.wait_for_event("withdrawal.accepted", withdrawal_id=withdrawal)
 
 
@@ -137,7 +136,7 @@ def resume(system: System) -> None:
     system.holdfast("recover", "resume", "--why", "all transfers are known again", *two)
 
 
-def everybody_has_their_money(system: System, shop: Shop) -> None:
+def check_balances(system: System, shop: Shop) -> None:
     assert system.balances(shop, ADA) == {
         "held": 0,
         "available": 10_000 - 1_000 - 2_500 - 6_000 + 1_000,
@@ -153,7 +152,7 @@ def everybody_has_their_money(system: System, shop: Shop) -> None:
 
 
 @pytest.mark.timeout(900)
-def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
+def test_point_in_time_restore_pays_nothing_twice_and_passes_the_audit(
     system: System,
     postgres: ArchivedPostgres,
     broker: LosableBroker,
@@ -169,10 +168,10 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
     waiting = a_held_order(shop, {BEN: 9_000})
     fund(system, shop, waiting)
     moment = database_time(postgres)
-    said_before = len(shop.published)
+    published_before = len(shop.published)
     narrate(f"{moment:%H:%M:%S.%f}: this moment will be restored")
 
-    forgotten = go_on(system, shop)
+    lost = trade_after_restore_point(system, shop)
     paid_before = ids_at_bank(system)
     assert len(paid_before) == 5
     narrate("afterwards two orders, three payouts and a refund go all the way")
@@ -188,25 +187,25 @@ def test_back_at_an_earlier_moment_nothing_is_paid_twice_and_the_audit_passes(
     narrate(f"`holdfast recover report` names {len(unknown)} transfers that the bank knows and we do not")
 
     shop.received.clear()
-    adopt_payout(system, shop, forgotten.never_resent)
+    import_payout(system, shop, lost.never_resent)
     assert ids_at_bank(system) == paid_before
     narrate(
         "one that its shop has lost as well is taken back into the books: the bank is asked and has paid it"
     )
 
-    hear_statement_again(system, forgotten.late_order, forgotten.refunded_order)
+    republish_statement(system, lost.late_order, lost.refunded_order)
     narrate("the bank says its statement again: two credits wait for orders that were forgotten")
 
-    say_again(shop, shop.published[said_before:], waiting, forgotten)
+    resend(shop, shop.published[published_before:], waiting, lost)
     assert report(system) == (True, {}), "everything that the bank has made is known again"
     assert ids_at_bank(system) == paid_before, "nothing went to the bank while payouts were paused"
     narrate("the shop says again what was forgotten; nothing is left to decide")
 
     resume(system)
-    settled(shop, forgotten.from_old_money, forgotten.from_new_money)
-    shop.wait_for_event("refund.settled", refund_id=forgotten.refund)
+    settled(shop, lost.from_old_money, lost.from_new_money)
+    shop.wait_for_event("refund.settled", refund_id=lost.refund)
     assert ids_at_bank(system) == paid_before, "each transfer was made once, before the disaster"
-    everybody_has_their_money(system, shop)
+    check_balances(system, shop)
     assert system.broken_promises() == []
     assert report(system) == (True, {})
     narrate("payouts go on: the bank was asked under the ids that it knows, and paid nothing twice")

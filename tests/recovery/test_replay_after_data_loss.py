@@ -44,10 +44,10 @@ def a_dispute(shop: Shop, order: dict[str, Any]) -> str:
     return str(dispute["dispute_id"])
 
 
-def nothing_is_told_differently(
+def assert_same_events(
     shop: Shop, held_before: dict[str, set[tuple[str, tuple[str, ...]]]], answers: Collection[str]
 ) -> None:
-    """Compare what the shop hears after the restore with what it was told before."""
+    """Compare the events that the shop receives after the restore with those from before."""
     for order_id, held in emitted_for_holds(shop).items():
         assert held == held_before[order_id], "the same event names the same holds"
     new = {event.type for event in shop.received if event.id not in answers}
@@ -55,7 +55,7 @@ def nothing_is_told_differently(
 
 
 @pytest.mark.timeout(900)
-def test_after_a_restore_everything_is_held_again_under_its_ids_and_nothing_is_paid_twice(
+def test_replay_restores_holds_under_their_ids_and_pays_nothing_twice(
     system: System, postgres: ArchivedPostgres
 ) -> None:
     shop = system.a_shop()
@@ -98,7 +98,7 @@ def test_after_a_restore_everything_is_held_again_under_its_ids_and_nothing_is_p
     shop.wait_for_event("refund.settled", refund_id=refund)
     shop.wait_for_event("dispute.accepted", dispute_id=dispute)
     shop.wait_for_events(lambda event: event.type == "order.held", 203)
-    nothing_is_told_differently(shop, held_before, answers)
+    assert_same_events(shop, held_before, answers)
     paid = ids_at_bank(system)
     assert len(paid) == len(set(paid)) == 4, "each payout and the refund once"
     assert system.broken_promises() == []

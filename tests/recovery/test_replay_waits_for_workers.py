@@ -18,19 +18,19 @@ from tests.workflow_support.system import System
 pytestmark = pytest.mark.release
 
 
-def told_of_replay(system: System, since: datetime) -> dict[str, Any]:
-    _, said = system._terminal.run(
+def run_replay(system: System, since: datetime) -> dict[str, Any]:
+    _, output = system._terminal.run(
         ["recover", "replay", "--since", since.isoformat(), "--why", "a test", "--json"]
     )
-    emitted: dict[str, Any] = json.loads(said)
+    emitted: dict[str, Any] = json.loads(output)
     return emitted
 
 
 @pytest.mark.timeout(600)
-def test_a_message_that_a_worker_has_in_hand_is_waited_for(
+def test_replay_waits_for_a_message_prefetched_by_a_worker(
     system: System, postgres: ArchivedPostgres
 ) -> None:
-    """With empty queues: one that was prefetched is in no depth. What came after it must not overtake it."""
+    """A prefetched message counts in no queue's depth, but later messages must not overtake it."""
     shop = system.a_shop()
     payout = system.processes["payout"]
     relay = system.processes["relay"]
@@ -38,7 +38,7 @@ def test_a_message_that_a_worker_has_in_hand_is_waited_for(
     kill(payout.pid, signal.SIGSTOP)
     enrolled = shop.enrols("s-1")
     found: list[dict[str, Any]] = []
-    replaying = threading.Thread(target=lambda: found.append(told_of_replay(system, since)))
+    replaying = threading.Thread(target=lambda: found.append(run_replay(system, since)))
     try:
         replaying.start()
         eventually(lambda: "replay_waits" in relay.log, "the relay has waited for a while")
@@ -60,7 +60,7 @@ def test_message_quarantined_again_does_not_block_the_replay(
     body = json.dumps(event).encode()
     shop.publish(Message(body, "order.paid", signed(Ed25519Key(), event["id"], body), SINGLE))
     eventually(lambda: records(system) == 1, "the forgery is in quarantine")
-    emitted = told_of_replay(system, since)
+    emitted = run_replay(system, since)
     assert (emitted["state"], emitted["not_taken"]) == ("finished", 1)
     assert "replay_waits" not in system.processes["relay"].log
     assert records(system) == 1

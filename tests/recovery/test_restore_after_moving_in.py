@@ -54,8 +54,10 @@ def test_a_lost_carry_over_is_repeated_and_nobody_is_paid_twice(system, postgres
 
     back_to(system, postgres, moment)
     shop.received.clear()
-    _, said = system._terminal.run(["recover", "replay", "--since", moment.isoformat(), "--why", "restored"])
-    assert "1 withdrawals are withheld" in said
+    _, output = system._terminal.run(
+        ["recover", "replay", "--since", moment.isoformat(), "--why", "restored"]
+    )
+    assert "1 withdrawals are withheld" in output
     eventually(lambda: is_recovered(system), "the loss is found and replayed")
     assert report(system)[1].keys() == {"credit_without_order", "transfer_unknown_to_us"}
     assert f"sim/{entry}" in system._terminal.run(["recover", "report"])[1]

@@ -42,7 +42,7 @@ def has_checkpoint_after_withdrawal(postgres, count=1):
 
 
 @pytest.mark.timeout(600)
-def test_a_queued_refund_and_lost_verdicts_decide_withdrawals_as_before(system, postgres):
+def test_withdrawals_keep_their_outcomes_after_a_queued_refund_and_lost_verifications(system, postgres):
     shop = system.a_shop("--refund-days", "90", "--verification", "required")
     compliance = Ed25519Key()
     system.holdfast("shop", "key", "add", shop.id, "--scope", "compliance", "--ed25519", compliance.public)
@@ -83,7 +83,7 @@ def test_a_queued_refund_and_lost_verdicts_decide_withdrawals_as_before(system, 
 
 
 @pytest.mark.timeout(600)
-def test_withdrawals_that_raced_a_release_end_as_before(system, postgres):
+def test_withdrawals_that_raced_a_release_keep_their_outcomes_after_a_restore(system, postgres):
     """Ada's release came before her withdrawal's decision. Ben's came after, so he asked again."""
     shop = system.a_shop()
     escrow = system.processes["escrow"]

@@ -47,7 +47,7 @@ def declare_loss(site):
 
 
 def restore_from_the_snapshot(site):
-    """Restore as `holdfast-machine restore` does when it is told that the storage was never rolled back."""
+    """Restore as `holdfast-machine restore` does if the operator states that nothing was rolled back."""
     site.restore_database(stopping=(*WORKERS, "bank"))
     shutil.rmtree(site.copy)
     shutil.copytree(site.folder / "snapshot", site.copy)
@@ -107,7 +107,7 @@ def test_debits_reveal_the_rollback_and_each_seller_is_paid_once(site, write_sta
 
 @pytest.mark.release
 @pytest.mark.parametrize("statement_comes", ["before", "after"])
-def test_declaring_the_loss_again_leads_to_one_payment_each(site, statement_comes):
+def test_declaring_the_loss_again_pays_each_seller_once(site, statement_comes):
     request = pay_after_a_snapshot(site)
     statement = write_batch_debits(site)
     restore_from_the_snapshot(site)

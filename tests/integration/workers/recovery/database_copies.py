@@ -1,4 +1,4 @@
-"""Copies of a database, which stand for backups of it."""
+"""Copies of a database that stand in for its backups."""
 
 from datetime import datetime
 from typing import Any

@@ -29,7 +29,7 @@ TWO = ("--operator", "ada", "--second-operator", "bob")
 
 
 class NoBank:
-    """A list of transfers of a bank that has made none."""
+    """The transfer list of a bank that has made no transfers."""
 
     def __init__(self) -> None:
         self.listed: list[Any] = []
@@ -47,8 +47,8 @@ def listing(monkeypatch: pytest.MonkeyPatch) -> NoBank:
 
 
 @pytest.fixture
-def forget(harness: Harness) -> Iterator[Callable[..., UUID]]:
-    """Return a function by which the database has forgotten the last minute; nothing stays so."""
+def lose_data(harness: Harness) -> Iterator[Callable[..., UUID]]:
+    """Return a function that records a data loss of the last minute. It is removed after the test."""
 
     def lose(actions: tuple[ListedAction, ...] | None = ()) -> UUID:
         with harness.engine.begin() as connection:
@@ -67,14 +67,14 @@ def platform(harness: Harness) -> SellersPlatform:
 def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
     set_up: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
-    forget: Callable[..., UUID],
+    lose_data: Callable[..., UUID],
     listing: NoBank,
 ) -> None:
     bank = ScriptedBank()
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
-    forget()
+    lose_data()
     [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
     assert emitted.type == "withdrawal.accepted", "withdrawals are still judged"
     for command in (("payouts", "pause", *WHY), ("payouts", "resume", *WHY)):
@@ -91,10 +91,10 @@ def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
     assert len(bank.submitted) == 1
 
 
-def test_data_loss_window_is_reported_to_everybody(
-    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank
+def test_doctor_audit_and_recovery_report_show_the_lost_period(
+    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
 ) -> None:
-    forget()
+    lose_data()
     with harness.engine.connect() as connection:
         loss = find_open_loss(connection)
     assert loss is not None
@@ -107,11 +107,11 @@ def test_data_loss_window_is_reported_to_everybody(
     assert f"nothing_is_forgotten: from {loss.since:%Y-%m-%d}" in ran.out
 
 
-def test_every_stop_of_all_payouts_is_named_until_it_ends(set_up, harness, forget, listing):
+def test_payout_status_lists_each_global_stop_until_it_ends(set_up, harness, lose_data, listing):
     def stops():
         return [(row["shop"], row["stop"]) for row in set_up("payouts", "status", "--json").json]
 
-    forget()
+    lose_data()
     assert "the database has lost data" in set_up("payouts", "status").out
     checks = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
     assert checks["payouts"]["detail"] == "stopped: the database has lost data"
@@ -129,13 +129,13 @@ def test_every_stop_of_all_payouts_is_named_until_it_ends(set_up, harness, forge
 
 
 def test_report_shows_each_senders_last_message_before_the_data_loss(
-    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank
+    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
 ) -> None:
     shop = harness.a_shop()
     harness.send_orders(order_paid(shop, order_data()))
     since = harness.value("SELECT clock_timestamp()")
     harness.send_orders(order_paid(shop, order_data()))
-    id_ = forget()
+    id_ = lose_data()
     harness.execute(
         "UPDATE forgotten SET forgotten_from = :since WHERE forgotten_id = :id", since=since, id=id_
     )
@@ -145,17 +145,17 @@ def test_report_shows_each_senders_last_message_before_the_data_loss(
 
 
 @pytest.mark.parametrize("known", [True, False])
-def test_operator_actions_are_listed_or_marked_unknown_and_need_an_approver(
-    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank, *, known: bool
+def test_lost_operator_actions_are_reported_and_resuming_needs_an_approver(
+    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank, *, known: bool
 ) -> None:
-    """A key that was revoked a moment before is good again."""
+    """For example, a key that was revoked just before the loss is valid again."""
     revoked = ListedAction(datetime.now(UTC), "ben", "shop_key_revoked", "acme/01a2")
-    id_ = forget((revoked, revoked) if known else None)
+    id_ = lose_data((revoked, revoked) if known else None)
     with harness.engine.begin() as connection:
         mark_replayed(connection, id_, by="holdfast")
-    said = set_up("recover", "report").out
-    assert ("shop_key_revoked" in said and "acme/01a2" in said) is known
-    assert ("operator actions in that period are unknown" in said) is not known
+    output = set_up("recover", "report").out
+    assert ("shop_key_revoked" in output and "acme/01a2" in output) is known
+    assert ("operator actions in that period are unknown" in output) is not known
     emitted = set_up("recover", "report", "--json").json["forgotten"][0]["actions"]
     assert (emitted is None) is not known
     assert not known or [action["subject"] for action in emitted] == ["acme/01a2"]
@@ -165,8 +165,8 @@ def test_operator_actions_are_listed_or_marked_unknown_and_need_an_approver(
     assert set_up("recover", "resume", *WHY, *TWO).exit_code == 0
 
 
-def test_payouts_go_on_by_themselves_where_nothing_is_unknown(
-    make_harness: Callable[[ScriptedBank], Harness], forget: Callable[..., UUID]
+def test_payouts_resume_automatically_after_a_replay_without_findings(
+    make_harness: Callable[[ScriptedBank], Harness], lose_data: Callable[..., UUID]
 ) -> None:
     bank = ScriptedBank()
     harness = make_harness(bank)
@@ -178,14 +178,14 @@ def test_payouts_go_on_by_themselves_where_nothing_is_unknown(
         actions: tuple[ListedAction, ...] | None, *, replayed: bool, listed: Any = (), quiet: str = "1 minute"
     ) -> bool:
         harness.execute("DELETE FROM forgotten")
-        id_ = forget(actions)
+        id_ = lose_data(actions)
         if replayed:
             with harness.engine.begin() as connection:
                 mark_replayed(connection, id_, by="holdfast")
         harness.execute("UPDATE forgotten SET replayed_at = replayed_at - CAST(:by AS interval)", by=quiet)
-        bank.listed = [*_all_known(harness), *listed]
-        left_to_people = resolve_recovered_losses(harness.engine, bank)
-        assert left_to_people is bool(listed)
+        bank.listed = [*_matching_bank_list(harness), *listed]
+        left_for_review = resolve_recovered_losses(harness.engine, bank)
+        assert left_for_review is bool(listed)
         return bool(harness.value("SELECT state = 'ended' FROM forgotten"))
 
     assert not ended((), replayed=False)
@@ -208,28 +208,28 @@ def test_payouts_go_on_by_themselves_where_nothing_is_unknown(
     assert len(bank.submitted) == 1
 
 
-def _all_known(harness: Harness) -> list[ListedTransfer]:
-    """Return what a bank would list that has all that this database believes to be there, as it is."""
-    words = {"settled": BankStatus.SETTLED, "returned": BankStatus.RETURNED, "failed": BankStatus.REJECTED}
+def _matching_bank_list(harness: Harness) -> list[ListedTransfer]:
+    """Return a bank's transfer list that agrees with this database."""
+    statuses = {"settled": BankStatus.SETTLED, "returned": BankStatus.RETURNED, "failed": BankStatus.REJECTED}
     with harness.engine.connect() as connection:
         known = find_known_transfers(connection)
     return [
         ListedTransfer(
             position=number,
             end_to_end_id=transfer.end_to_end_id,
-            status=words[transfer.state],
+            status=statuses[transfer.state],
             amount_minor=transfer.amount_minor,
             currency=transfer.currency,
         )
         for number, transfer in enumerate(known, start=1)
-        if transfer.state in words
+        if transfer.state in statuses
     ]
 
 
-def test_one_operator_is_enough_where_all_was_replayed_and_nothing_is_unknown(
-    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], monkeypatch: pytest.MonkeyPatch
+def test_one_operator_can_resume_after_a_replay_without_findings(
+    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    id_ = forget()
+    id_ = lose_data()
     alone = ("recover", "resume", *WHY, "--operator", "ada")
     ran = set_up(*alone)
     assert ran.exit_code == 2
@@ -259,8 +259,8 @@ def recorded_resume(harness):
     )
 
 
-def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harness, forget, listing):
-    forget()
+def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harness, lose_data, listing):
+    lose_data()
     lost = ["e" * 32, "f" * 32]
     listing.listed = [
         ListedTransfer(
@@ -283,8 +283,8 @@ def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harn
 
 
 @pytest.mark.parametrize(("cause", "exit_code_alone"), [("no answer", 1), ("set HOLDFAST_BANK_URL", 2)])
-def test_resuming_without_the_bank_says_so_and_lists_what_the_database_shows(
-    set_up, harness, forget, listing, monkeypatch, *, cause, exit_code_alone
+def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
+    set_up, harness, lose_data, listing, monkeypatch, *, cause, exit_code_alone
 ):
     def fail(_bank):
         raise BankUnavailable(cause)
@@ -295,7 +295,7 @@ def test_resuming_without_the_bank_says_so_and_lists_what_the_database_shows(
     credit = credit_data(order_data())
     harness.send_bank_events(bank_credited(credit))
     with harness.engine.begin() as connection:
-        mark_replayed(connection, forget(), by="relay")
+        mark_replayed(connection, lose_data(), by="relay")
     assert set_up("recover", "resume", *WHY, "--operator", "ada").exit_code == exit_code_alone
     ran = set_up("recover", "resume", *WHY, *TWO)
     assert ran.exit_code == 0
@@ -305,14 +305,12 @@ def test_resuming_without_the_bank_says_so_and_lists_what_the_database_shows(
     assert recorded_resume(harness)["bank_error"].startswith(cause)
 
 
-def test_a_withdrawal_that_the_bank_paid_in_the_lost_period_cannot_be_rejected(
-    set_up, harness, forget, listing
-):
+def test_withdrawal_paid_in_the_lost_period_cannot_be_rejected(set_up, harness, lose_data, listing):
     platform = harness.platform(harness.a_shop())
     seller, _ = a_cooling_withdrawal(harness, platform, 4_000)
     [row] = harness.execute("SELECT payout_id, withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)
     reject = ("withdrawal", "reject", platform.shop, row.withdrawal_id, *WHY, "--operator")
-    forget()
+    lose_data()
     paid = ListedTransfer(
         position=1,
         end_to_end_id=row.payout_id.hex,

@@ -30,8 +30,8 @@ from workers.recovery.replay.store import find_processed_before_loss
 from workers.relay.deferred_work import resume_commands
 
 
-def work(engine: Engine) -> None:
-    """Something that a shop is told of."""
+def book_an_order(engine: Engine) -> None:
+    """Book an order, which emits an event to its shop."""
     harness = Harness(engine)
     try:
         harness.send_orders(order_paid(harness.a_shop(), order_data(splits={"s-1": 100})))
@@ -39,7 +39,7 @@ def work(engine: Engine) -> None:
         harness.close()
 
 
-def an_operator_acts(engine: Engine, subject: str) -> None:
+def record_an_action(engine: Engine, subject: str) -> None:
     with engine.begin() as connection:
         record_actions(connection, [Action("ada", "shop_key_revoked", subject, "stolen")])
 
@@ -49,35 +49,35 @@ def is_stopped(engine: Engine) -> bool:
         return may_have_lost_data(connection)
 
 
-def test_a_database_that_has_all_that_it_had_goes_on(copies: Copies) -> None:
+def test_no_data_loss_is_reported_for_a_complete_database(copies: Copies) -> None:
     with copies.engine(copies.names[0]) as engine:
         first = copies.relay(engine)
         second = copies.relay(engine)
         assert not is_stopped(engine), "before the first mark there is nothing to compare"
         for relay in (first, second, first, first, second, copies.relay(engine)):
-            work(engine)
+            book_an_order(engine)
             relay.compare_and_mark()
             assert not is_stopped(engine)
         assert losses(engine) == []
 
 
 @pytest.mark.parametrize("relay_survives", [True, False])
-def test_a_copy_of_an_earlier_moment_is_found_with_its_stretch_of_time(
+def test_restored_older_copy_is_detected_with_its_lost_period(
     copies: Copies, *, relay_survives: bool
 ) -> None:
     first = copies.names[0]
     with copies.engine(first) as engine:
         relay = copies.relay(engine)
-        work(engine)
-        an_operator_acts(engine, "before")
+        book_an_order(engine)
+        record_an_action(engine, "before")
         relay.compare_and_mark()
         kept = newest(engine)
     older = copies.copy(first)
     with copies.engine(first) as engine:
         relay._engine = engine
         for subject in ("one", "two", "three"):
-            work(engine)
-            an_operator_acts(engine, subject)
+            book_an_order(engine)
+            record_an_action(engine, subject)
             relay.compare_and_mark()
         lost = newest(engine)
     with copies.engine(older) as engine:
@@ -96,7 +96,7 @@ def test_a_copy_of_an_earlier_moment_is_found_with_its_stretch_of_time(
         assert "3 operator actions" in str(loss)
         assert [line["extent"] for line in logged if line["event"] == "database_forgot"] == [loss.extent]
         for _ in range(2):
-            work(engine)
+            book_an_order(engine)
             relay.compare_and_mark()
             copies.relay(engine).compare_and_mark()
         assert losses(engine) == [loss], "a loss is found once"
@@ -112,7 +112,7 @@ def test_a_copy_of_an_earlier_moment_is_found_with_its_stretch_of_time(
 @pytest.mark.parametrize(
     ("pending", "expected"), [((), "2026-01-02"), (["2026-01-01"], "2026-01-01"), ([None], None)]
 )
-def test_a_loss_knows_until_when_the_restored_database_had_processed_every_event(copies, pending, expected):
+def test_data_loss_records_the_restored_databases_processed_watermark(copies, pending, expected):
     first = copies.names[0]
     progress = "INSERT INTO queue_progress (queue, processed_until) VALUES (:queue, :at)"
     with copies.engine(first) as engine:
@@ -153,7 +153,7 @@ def test_a_loss_knows_until_when_the_restored_database_had_processed_every_event
 
 
 def test_operator_actions_are_unknown_where_checkpoints_do_not_reach_back(copies: Copies) -> None:
-    """As after a restore to yesterday: the broker keeps marks for minutes."""
+    """As after a restore to yesterday: the broker keeps checkpoints only for minutes."""
     with copies.engine(copies.names[0]) as engine:
         copies.relay(engine).compare_and_mark()
         with engine.connect() as connection:
@@ -169,7 +169,7 @@ def test_operator_actions_are_unknown_where_checkpoints_do_not_reach_back(copies
             assert find_forgotten_actions(connection, kept, [structs.replace(later[0], actions=None)]) is None
 
 
-def test_two_databases_that_both_take_writes_find_each_other_out(copies: Copies) -> None:
+def test_split_brain_is_detected_by_both_databases(copies: Copies) -> None:
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()
@@ -190,7 +190,7 @@ def test_empty_database_with_broker_checkpoints_is_total_data_loss(
     copies: Copies, migrated_template: str
 ) -> None:
     with copies.engine(copies.names[0]) as engine:
-        work(engine)
+        book_an_order(engine)
         copies.relay(engine).compare_and_mark()
     with copies.engine(copies.copy(migrated_template)) as engine:
         copies.relay(engine).compare_and_mark()
@@ -202,7 +202,7 @@ def test_empty_database_with_broker_checkpoints_is_total_data_loss(
 def test_lost_broker_checkpoints_stop_work_only_if_the_server_changed(
     copies: Copies, make_vhost: Any
 ) -> None:
-    """An empty stream says nothing where marks were written; the server that wrote them is its own proof."""
+    """An empty stream proves nothing, but the server that wrote the checkpoints cannot have lost them."""
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()
@@ -218,8 +218,8 @@ def test_lost_broker_checkpoints_stop_work_only_if_the_server_changed(
             assert len(losses(engine)) == stops
 
 
-def test_a_link_that_was_taken_out_of_the_chain_is_missed(copies: Copies) -> None:
-    """Whoever changes the past by hand leaves the marks as they are."""
+def test_altered_hash_chain_link_is_detected_as_data_loss(copies: Copies) -> None:
+    """A manual change to past rows leaves the checkpoints as they are."""
     with copies.engine(copies.names[0]) as engine:
         with engine.begin() as connection:
             connection.execute(
@@ -256,7 +256,7 @@ def test_missing_checkpoint_stream_is_reported_once_and_used_when_it_appears(
         newest(engine)
 
 
-def test_a_refused_wal_function_is_reported_once_and_a_loss_is_still_detected(copies: Copies) -> None:
+def test_refused_wal_function_is_logged_once_and_loss_detection_still_works(copies: Copies) -> None:
     first = copies.names[0]
     with copies.engine(first) as engine:
         refuse_wal_function(engine, "pg_current_wal_insert_lsn", "55000")
@@ -276,7 +276,7 @@ def test_a_refused_wal_function_is_reported_once_and_a_loss_is_still_detected(co
     ("relay_survives", "is_complete", "stops"),
     [(True, True, False), (True, False, True), (False, True, True), (False, False, True)],
 )
-def test_without_streams_payouts_continue_on_another_server_only_if_a_surviving_relay_finds_it_complete(
+def test_without_streams_failover_stops_payouts_unless_a_surviving_relay_verifies_it(
     copies: Copies, *, relay_survives: bool, is_complete: bool, stops: bool
 ) -> None:
     first = copies.names[0]
@@ -313,9 +313,7 @@ def is_dispute_queue_processed(engine):
 
 
 @pytest.mark.parametrize("has_lost_data", [True, False])
-def test_releases_and_withdrawals_wait_until_a_loss_is_ruled_out_or_its_replay_requested(
-    copies, has_lost_data
-):
+def test_releases_wait_until_data_loss_is_ruled_out_or_replay_requested(copies, has_lost_data):
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()

@@ -40,7 +40,7 @@ def lost(make_harness: HarnessFactory, bank: ListingBank) -> "LostPayout":
 
 @dataclass(frozen=True, slots=True)
 class LostPayout:
-    """4,000 that the bank has paid to a seller with 10,000 that are withdrawable here."""
+    """A payout of 4,000 that the bank made, to a seller who has 10,000 available in this database."""
 
     harness: Harness
     platform: SellersPlatform
@@ -50,8 +50,18 @@ class LostPayout:
 
     @property
     def named(self) -> tuple[str, ...]:
-        of = ("--shop", self.platform.shop, "--withdrawal", self.withdrawal)
-        return ("recover", "adopt", "payout", *of, "--seller", self.seller, "--destination", "d-1", *WHY)
+        withdrawal_options = ("--shop", self.platform.shop, "--withdrawal", self.withdrawal)
+        return (
+            "recover",
+            "adopt",
+            "payout",
+            *withdrawal_options,
+            "--seller",
+            self.seller,
+            "--destination",
+            "d-1",
+            *WHY,
+        )
 
     @property
     def mark(self) -> int:
@@ -115,7 +125,7 @@ def types_since(harness: Harness, withdrawal: str) -> list[str]:
 def test_amount_not_yet_available_is_owed_and_repaid_by_the_next_release(
     set_up: Holdfast, lost: LostPayout
 ) -> None:
-    """The orders that it was paid from are said again, and held for a whole period."""
+    """The orders that funded it are resent, and held for a whole protection period again."""
     lost.spends(9_000)
     mark = lost.mark
     assert set_up(*lost.named, "--json").json["owed"] == 3_000
@@ -131,7 +141,7 @@ def test_amount_not_yet_available_is_owed_and_repaid_by_the_next_release(
 def test_returned_imported_payout_first_repays_its_advance(
     set_up: Holdfast, bank: ListingBank, lost: LostPayout, released: int
 ) -> None:
-    """Else the seller could withdraw it, while what it was paid from is still to be released."""
+    """Otherwise the seller could withdraw it while the orders that funded it are still held."""
     lost.spends(9_000)
     mark = lost.mark
     assert set_up(*lost.named).exit_code == 0
@@ -145,7 +155,7 @@ def test_returned_imported_payout_first_repays_its_advance(
     books_are_right(set_up)
 
 
-def test_a_payout_that_had_come_back_already_leaves_nobody_richer(
+def test_importing_an_already_returned_payout_changes_no_balance(
     set_up: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
     lost.spends(10_000)
@@ -201,9 +211,9 @@ def test_payout_refused_on_resend_is_imported_beside_its_refusal(
 def test_resent_request_in_progress_is_left_to_the_workers(
     set_up: Holdfast, bank: ListingBank, lost: LostPayout, state: str
 ) -> None:
-    said = lost.platform.withdraws(lost.seller, 4_000, withdrawal_id=lost.withdrawal)
+    resent = lost.platform.withdraws(lost.seller, 4_000, withdrawal_id=lost.withdrawal)
     if state == "checking":
-        lost.harness.book_withdrawals(said)
+        lost.harness.book_withdrawals(resent)
     else:
         if state == "pending":
             limits = ("--currency", "CNY", "--per-withdrawal", "1000")
@@ -211,7 +221,7 @@ def test_resent_request_in_progress_is_left_to_the_workers(
         else:
             # It goes out under the id that the bank knows.
             del bank.words[lost.end_to_end_id]
-        lost.harness.seller_withdraws(said)
+        lost.harness.seller_withdraws(resent)
     before = lost.harness.value("SELECT count(*) FROM postings")
     ran = set_up(*lost.named)
     assert ran.exit_code == 1
@@ -220,7 +230,7 @@ def test_resent_request_in_progress_is_left_to_the_workers(
 
 
 @pytest.mark.parametrize(
-    ("option", "value", "says"),
+    ("option", "value", "message"),
     [
         ("--withdrawal", "w-other", "the bank has no transfer"),
         ("--shop", "other", "the bank has no transfer"),
@@ -228,15 +238,15 @@ def test_resent_request_in_progress_is_left_to_the_workers(
         ("--destination", "d-other", "no destination"),
     ],
 )
-def test_a_slip_of_the_pen_adopts_nothing(
-    set_up: Holdfast, lost: LostPayout, option: str, value: str, says: str
+def test_import_with_a_mistyped_option_changes_nothing(
+    set_up: Holdfast, lost: LostPayout, option: str, value: str, message: str
 ) -> None:
     named = list(lost.named)
     named[named.index(option) + 1] = value
     before = lost.has()
     ran = set_up(*named)
     assert ran.exit_code == 1, ran.err
-    assert says in ran.err, ran.err
+    assert message in ran.err, ran.err
     assert lost.has() == before
 
 

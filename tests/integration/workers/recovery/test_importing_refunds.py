@@ -16,7 +16,7 @@ from workers.payout.instructions import BankStatus
 def a_lost_refund(
     harness: Harness, bank: ListingBank, *, released: bool = False
 ) -> tuple[str, str, list[str]]:
-    """A refund of 4,000 that the bank has made, of an order of 10,000 here; return how it is named."""
+    """Have the bank refund 4,000 of an order of 10,000; return the shop, refund id and import command."""
     shop = harness.a_shop()
     refund = fresh("r")
     order = order_data(splits={"s-1": 10_000})
@@ -83,7 +83,7 @@ def test_mismatched_refund_is_not_imported(
     harness = make_harness(bank)
     shop, refund, named = a_lost_refund(harness, bank, released=released)
     before = balance(harness.engine, shop, "s-1")
-    ran = set_up(*named, *[word for part in parts for word in ("--part", part)])
+    ran = set_up(*named, *[argument for part in parts for argument in ("--part", part)])
     assert ran.exit_code == 1
     assert ran.err.count("\n") == 1
     assert error in ran.err
@@ -95,4 +95,4 @@ def test_mismatched_refund_is_not_imported(
 def test_parts_of_a_refund_are_read_strictly(set_up: Holdfast, bank: ListingBank, parts: list[str]) -> None:
     assert bank
     named = ("recover", "adopt", "refund", "--shop", "s", "--refund", "r", "--order", "o", *WHY)
-    assert set_up(*named, *[word for part in parts for word in ("--part", part)]).exit_code == 2
+    assert set_up(*named, *[argument for part in parts for argument in ("--part", part)]).exit_code == 2

@@ -96,7 +96,7 @@ def test_without_checkpoints_one_outage_grows_and_other_work_continues(fresh_eng
         assert may_release(engine) is True
 
 
-def test_a_broker_without_streams_is_watched_too(copies):
+def test_broker_outage_is_detected_without_streams(copies):
     with closing(Publisher(copies._broker_url)) as publisher:
         assert MarksInMemory(publisher).read() == []
     with socket.socket() as closed:
@@ -108,7 +108,7 @@ def test_a_broker_without_streams_is_watched_too(copies):
             MarksInMemory(publisher).read()
 
 
-def test_after_a_restore_the_outage_starts_at_the_brokers_last_checkpoint_and_lost_ones_return(copies):
+def test_restore_recovers_lost_outages_and_starts_one_at_the_last_checkpoint(copies):
     first = copies.names[0]
     with copies.engine(first) as engine:
         relay = copies.relay(engine)

@@ -75,7 +75,7 @@ class WholeRefund:
         return [decision.what for decision in decisions if decision.subject in ids]
 
 
-def test_each_attempt_of_a_partly_returned_refund_is_expected_with_its_own_amount(make_harness):
+def test_each_attempt_of_a_partly_returned_refund_keeps_its_expected_amount(make_harness):
     refund = WholeRefund(make_harness, SETTLED)
     refund.bank.sends_back(refund.bank.submitted[0].end_to_end_id, returned_minor=9_700)
     refund.harness.collect_returns()
@@ -87,7 +87,7 @@ def test_each_attempt_of_a_partly_returned_refund_is_expected_with_its_own_amoun
     assert refund.reported(*statuses, more_minor=300) == ["transfer_of_another_amount"] * 2
 
 
-def test_a_refund_that_a_chargeback_reduced_and_a_credit_restored_is_expected_as_it_was_sent(make_harness):
+def test_refund_reduced_by_a_chargeback_is_expected_with_its_sent_amounts(make_harness):
     refund = WholeRefund(make_harness, REJECTED, SETTLED)
     taken(refund.harness, refund.order, refund.line, 4_000)
     assert refund.reported(BankStatus.REJECTED) == []

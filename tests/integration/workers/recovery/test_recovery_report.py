@@ -68,20 +68,20 @@ def test_transfer_known_to_both_sides_is_not_reported_in_any_state(
 def test_resent_withdrawal_without_a_transfer_yet_is_known(
     set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank, state: str
 ) -> None:
-    """It waits for its password, for people or to cool off, and goes out under the id that the bank knows."""
+    """It awaits its password check, manual review or cooling-off, and is sent under the id the bank knows."""
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = fresh("w")
     id_ = forgotten_payout(bank, platform.shop, withdrawal, 4_000)
     assert reported(set_up, bank) == {id_: "transfer_unknown_to_us"}
-    said_again = platform.withdraws(seller, 4_000, withdrawal_id=withdrawal)
+    resent = platform.withdraws(seller, 4_000, withdrawal_id=withdrawal)
     if state == "checking":
-        harness.book_withdrawals(said_again)
+        harness.book_withdrawals(resent)
     else:
         limits = ("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "1000")
         assert set_up(*limits).exit_code == 0
-        harness.seller_withdraws(said_again)
+        harness.seller_withdraws(resent)
     assert harness.value("SELECT state FROM withdrawals WHERE withdrawal_id = :w", w=withdrawal) == state
     assert reported(set_up, bank) == {}
 
@@ -102,7 +102,7 @@ def test_withdrawal_refused_on_resend_is_reported_as_paid(
 def test_transfer_that_ends_during_the_report_is_not_reported(
     set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
-    """The bank was asked, then it settled, then we booked it, then the database was read."""
+    """The transfer settles and is booked after the bank's list is read, but before the database is."""
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)

@@ -17,7 +17,7 @@ def now(engine):
 
 
 def lose_data(copies, relay, *, meanwhile=lambda: None, survives=False):
-    """Fail over to a copy that lacks the relay's next mark, and return the loss."""
+    """Fail over to a copy that lacks the relay's next checkpoint, and return the loss."""
     relay._engine.dispose()
     promoted = copies.copy(copies.names[0])
     relay.compare_and_mark()
@@ -56,7 +56,7 @@ def test_a_lost_connection_before_the_loss_is_a_gap(copies, engine, relay):
     assert f"{loss.gap.since:%H:%M:%S}" in describe_unresolved_loss([loss])
 
 
-def test_a_connection_lost_after_the_last_mark_is_a_gap(copies, relay):
+def test_connection_lost_after_the_last_checkpoint_is_a_gap(copies, relay):
     assert lose_data(copies, relay, meanwhile=relay._stream.close, survives=True).gap is not None
 
 

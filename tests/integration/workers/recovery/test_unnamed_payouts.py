@@ -1,4 +1,4 @@
-"""The manual's remedy for a payout that nobody can name: a seller of 1,000.00 was paid 200.00 of it."""
+"""The manual's remedy for a lost payout with an unknown withdrawal id: 200.00 of a seller's 1,000.00."""
 
 import json
 from datetime import timedelta
@@ -113,7 +113,7 @@ class Market:
         relay_since(self.harness, mark)
 
 
-def test_with_the_cover_first_the_seller_gets_their_sales_once_and_payouts_go_on(set_up, make_harness, bank):
+def test_covering_the_payout_first_pays_the_seller_once_without_a_pause(set_up, make_harness, bank):
     market = Market(set_up, make_harness(bank), "CNY")
     market.run("bank", "account", "payouts", "sim", market.account)
     lost = forgotten_payout(bank, market.shop, "w-1", LOST)
@@ -147,7 +147,7 @@ def test_with_the_cover_first_the_seller_gets_their_sales_once_and_payouts_go_on
     books_are_right(set_up)
 
 
-def test_each_day_pauses_payouts_again_until_the_cover_is_booked(set_up, make_harness, bank):
+def test_payouts_pause_each_day_until_the_shortfall_is_covered(set_up, make_harness, bank):
     market = Market(set_up, make_harness(bank), "EUR")
     market.charge_seller()
     market.write_off(market.debit("e" * 32, LOST))

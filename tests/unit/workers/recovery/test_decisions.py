@@ -18,21 +18,27 @@ def known(state: str, *, amount: int = 100, id_: str = "a") -> KnownTransfer:
     return KnownTransfer(id_, state, amount, "CNY")
 
 
-def listed(word: BankStatus, *, amount: int = 100, id_: str = "a") -> ListedTransfer:
-    return ListedTransfer(position=1, end_to_end_id=id_, status=word, amount_minor=amount, currency="CNY")
+def listed(bank_status: BankStatus, *, amount: int = 100, id_: str = "a") -> ListedTransfer:
+    return ListedTransfer(
+        position=1, end_to_end_id=id_, status=bank_status, amount_minor=amount, currency="CNY"
+    )
 
 
 @pytest.mark.parametrize(
-    ("state", "word"),
+    ("state", "bank_status"),
     [
         ("settled", BankStatus.SETTLED),
-        # The list of returns tells it by itself.
+        # The list of returns reports it automatically.
         ("settled", BankStatus.RETURNED),
         ("returned", BankStatus.RETURNED),
         ("failed", BankStatus.REJECTED),
         # Whatever is still open, the bank is asked about.
-        *[(state, word) for state in ("sending", "unknown", "submitted") for word in list(BankStatus)[:4]],
-        # Forgotten, said again, and not yet sent: it goes out under the id that the bank knows.
+        *[
+            (state, bank_status)
+            for state in ("sending", "unknown", "submitted")
+            for bank_status in list(BankStatus)[:4]
+        ],
+        # Lost, resent, and not yet submitted: it goes out under the id that the bank knows.
         *[(state, BankStatus.SETTLED) for state in ("checking", "pending", "proposed", "ready", "waiting")],
         # A refund that was begun anew, or came back after it had settled.
         (GIVEN_UP, BankStatus.REJECTED),
@@ -42,13 +48,15 @@ def listed(word: BankStatus, *, amount: int = 100, id_: str = "a") -> ListedTran
         ("rejected", BankStatus.RETURNED),
     ],
 )
-def test_transfer_that_follows_the_bank_automatically_needs_no_decision(state: str, word: BankStatus) -> None:
-    assert list(compare_transfers([known(state)], [listed(word)])) == []
+def test_transfer_that_follows_the_bank_automatically_needs_no_decision(
+    state: str, bank_status: BankStatus
+) -> None:
+    assert list(compare_transfers([known(state)], [listed(bank_status)])) == []
 
 
-@pytest.mark.parametrize("word", [BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED])
-def test_lost_transfer_that_the_bank_made_needs_a_decision(word: BankStatus) -> None:
-    (decision,) = compare_transfers([], [listed(word)])
+@pytest.mark.parametrize("bank_status", [BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED])
+def test_lost_transfer_that_the_bank_made_needs_a_decision(bank_status: BankStatus) -> None:
+    (decision,) = compare_transfers([], [listed(bank_status)])
     assert (decision.what, decision.subject) == (DiscrepancyKind.UNKNOWN_TO_US, "a")
     assert "1.00 CNY" in decision.detail
 
@@ -57,10 +65,10 @@ def test_lost_transfer_that_the_bank_rejected_moved_nothing() -> None:
     assert list(compare_transfers([], [listed(BankStatus.REJECTED)])) == []
 
 
-@pytest.mark.parametrize("word", [BankStatus.PENDING, BankStatus.SETTLED])
-def test_transfer_refused_here_but_paid_by_the_bank_needs_a_decision(word: BankStatus) -> None:
-    """Said again before its money was released again: the refusal is final, and the money is gone."""
-    (decision,) = compare_transfers([known("rejected")], [listed(word)])
+@pytest.mark.parametrize("bank_status", [BankStatus.PENDING, BankStatus.SETTLED])
+def test_transfer_refused_here_but_paid_by_the_bank_needs_a_decision(bank_status: BankStatus) -> None:
+    """It was resent before its money was released again. The refusal is final, but the bank has paid."""
+    (decision,) = compare_transfers([known("rejected")], [listed(bank_status)])
     assert decision.what is DiscrepancyKind.PAID_THOUGH_REFUSED
     assert not may_be_old(decision)
 
@@ -78,13 +86,13 @@ def test_possibly_unsent_transfer_need_not_be_at_the_bank(state: str) -> None:
     assert list(compare_transfers([known(state)], [])) == []
 
 
-def test_another_amount_under_the_same_id_must_be_decided() -> None:
+def test_different_amount_at_the_bank_needs_a_decision() -> None:
     (decision,) = compare_transfers([known("submitted")], [listed(BankStatus.SETTLED, amount=99)])
     assert decision.what is DiscrepancyKind.OTHER_AMOUNT
 
 
 @pytest.mark.parametrize(
-    ("state", "word"),
+    ("state", "bank_status"),
     [
         ("failed", BankStatus.SETTLED),
         ("failed", BankStatus.RETURNED),
@@ -95,7 +103,7 @@ def test_another_amount_under_the_same_id_must_be_decided() -> None:
         (ABANDONED, BankStatus.SETTLED),
     ],
 )
-def test_another_end_than_the_banks_must_be_decided(state: str, word: BankStatus) -> None:
-    (decision,) = compare_transfers([known(state)], [listed(word)])
+def test_different_final_status_at_the_bank_needs_a_decision(state: str, bank_status: BankStatus) -> None:
+    (decision,) = compare_transfers([known(state)], [listed(bank_status)])
     assert decision.what is DiscrepancyKind.OTHER_END
     assert decision.remedy

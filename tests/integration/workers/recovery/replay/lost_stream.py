@@ -61,7 +61,7 @@ def _kept(offset, event):
 
 
 class Stream:
-    """Its creation is the restore point."""
+    """An inbound stream. The restore point is the moment of its creation."""
 
     def __init__(self, harness):
         self.harness = harness

@@ -75,7 +75,7 @@ def test_a_hold_that_was_due_before_the_backlog_is_released_meanwhile(harness):
     assert [event.type for event in harness.fire_timers("release_hold")] == ["hold.released"]
 
 
-def test_a_hold_that_was_funded_during_the_backlog_waits_until_the_replay_reaches_that_time(harness):
+def test_hold_funded_during_the_backlog_waits_for_the_replay(harness):
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))

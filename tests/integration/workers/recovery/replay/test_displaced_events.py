@@ -68,7 +68,7 @@ def with_id(event, event_id):
 
 
 def run(market, lost, newer, *, is_detected=True, forged=()):
-    """Unless the loss is detected, the newer events are decided before the replay begins."""
+    """Lose and replay events. If the loss is undetected, the newer ones are processed before the replay."""
     stream = Stream(market.harness)
     stream.lose(*lost)
     with replaying(market.harness) if is_detected else nullcontext():
@@ -185,7 +185,7 @@ RIVALS = {
 }
 
 
-def test_every_business_key_has_its_rivals():
+def test_every_business_key_has_a_pair_of_conflicting_test_events():
     declared = {(type_, key[0]) for type_, model in INBOUND.items() for key in model.HANDLING.keys}
     # Two of these with one key have the same content.
     assert (
@@ -204,7 +204,7 @@ def test_an_event_whose_business_key_is_taken_is_reported(market, key):
 
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("key", RIVALS, ids="/".join)
-def test_a_conflict_that_the_lost_database_had_rejected_too_is_no_finding(market, key):
+def test_conflict_already_rejected_before_the_loss_is_not_reported(market, key):
     first, second = RIVALS[key](market)
     assert run(market, [first, second], []) == []
 
@@ -277,28 +277,28 @@ SEALED = {
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("is_detected", [True, False])
 @pytest.mark.parametrize("request_", SEALED)
-def test_an_honest_repeat_that_is_sealed_again_is_no_finding(market, request_, is_detected):
+def test_repeat_that_is_only_reencrypted_is_not_reported(market, request_, is_detected):
     lost, repeat = (SEALED[request_](market, event_id="e-1") for _ in range(2))
     assert lost.data.sealed != repeat.data.sealed
     assert run(market, [lost], [repeat], is_detected=is_detected) == []
 
 
 @pytest.mark.parametrize("request_", SEALED)
-def test_junk_that_differs_only_inside_sealed_is_reported(market, request_):
+def test_request_that_differs_only_in_its_encrypted_part_is_reported(market, request_):
     lost = SEALED[request_](market, event_id="e-1")
     junk = SEALED[request_](market, event_id="e-1", sealed={"seller_id": "another"})
     assert junk.content_hash == lost.content_hash
     assert named(run(market, [lost], [junk])) == [("e-1", "e-1", "event")]
 
 
-def test_junk_with_the_content_of_a_lost_withdrawal_under_another_event_id_is_reported(market):
+def test_invalid_request_that_takes_a_lost_withdrawals_id_is_reported(market):
     lost = SEALED["withdrawal"](market)
     junk = SEALED["withdrawal"](market, sealed={"amount": 1})
     assert named(run(market, [lost], [junk])) == [(lost.envelope.id, junk.envelope.id, "withdrawal_id")]
 
 
 @pytest.mark.parametrize("is_detected", [True, False])
-def test_a_thiefs_own_password_under_the_lost_id_is_reported_unless_the_replay_undoes_it(market, is_detected):
+def test_password_change_under_a_lost_event_id_is_reported_or_undone(market, is_detected):
     lost = SEALED["change"](market, event_id="e-1")
     stolen = market.platform.changes_password(market.a, old=PASSWORD, new="the thief's own", event_id="e-1")
     findings = run(market, [lost], [stolen], is_detected=is_detected)
@@ -308,7 +308,7 @@ def test_a_thiefs_own_password_under_the_lost_id_is_reported_unless_the_replay_u
     assert len(findings) == (0 if is_detected else 1)
 
 
-def test_a_request_that_had_failed_and_is_sent_again_is_no_finding(market):
+def test_failed_request_that_is_sent_again_is_not_reported(market):
     platform = market.platform
     lost = [
         platform.enrols(market.a, destination_id="d-2", password=WRONG_PASSWORD),
@@ -324,7 +324,7 @@ def test_a_request_that_had_failed_and_is_sent_again_is_no_finding(market):
 
 
 def test_an_order_does_not_hide_a_sellers_request_with_its_event_id(market):
-    """Each scope has its own ids, so the holder of the orders' key cannot keep a password from changing."""
+    """Each scope has its own ids, so the holder of the orders key cannot block a password change."""
     assert (
         run(market, [SEALED["change"](market, event_id="e-1")], [order_paid(market.shop, event_id="e-1")])
         == []
@@ -333,7 +333,7 @@ def test_an_order_does_not_hide_a_sellers_request_with_its_event_id(market):
     assert answer.data["reason"] == "wrong_password"
 
 
-def test_an_id_taken_by_an_event_that_the_stream_lacks_is_reported(market):
+def test_id_taken_by_an_event_outside_the_stream_is_reported(market):
     stream = Stream(market.harness)
     lost, newer = (order_paid(market.shop, event_id="e-1") for _ in range(2))
     stream.lose(lost)
@@ -341,14 +341,14 @@ def test_an_id_taken_by_an_event_that_the_stream_lacks_is_reported(market):
     assert named(stream.replay()) == [("e-1", "e-1", "event")]
 
 
-def test_a_cancellation_that_has_used_up_a_lost_schedules_id_is_reported(market):
+def test_schedule_cancellation_that_displaces_a_lost_schedule_is_reported(market):
     lost = schedules(market)[0]
     newer = market.platform.cancels_schedule(market.a)
     assert named(run(market, [lost], [newer])) == [(lost.envelope.id, newer.envelope.id, "seller_id")]
 
 
 @pytest.mark.parametrize("is_detected", [True, False])
-def test_a_repeat_that_has_overtaken_its_lost_order_is_booked_or_reported(market, is_detected):
+def test_repeated_dispute_that_overtakes_its_lost_order_is_booked_or_reported(market, is_detected):
     order = order_data(splits={market.a: 100})
     dispute = sent.dispute_opened(market.shop, order, dispute_id="d-1")
     findings = run(market, [order_paid(market.shop, order), dispute], [dispute], is_detected=is_detected)
@@ -356,14 +356,14 @@ def test_a_repeat_that_has_overtaken_its_lost_order_is_booked_or_reported(market
     assert (is_frozen, len(findings)) == ((1, 0) if is_detected else (0, 1))
 
 
-def test_a_locked_sellers_request_that_is_sealed_again_is_no_finding(market):
+def test_locked_sellers_reencrypted_repeat_is_not_reported(market):
     for _ in range(5):
         deliver(market.harness, market.platform.withdraws(market.a, 1, password=WRONG_PASSWORD))
     lost, repeat = (SEALED["withdrawal"](market, event_id="e-1") for _ in range(2))
     assert run(market, [lost], [repeat]) == []
 
 
-def test_a_copy_of_the_lost_request_in_the_junks_batch_hides_nothing(market):
+def test_displacement_is_reported_even_if_its_batch_copies_the_lost_request(market):
     stream = Stream(market.harness)
     lost = SEALED["change"](market, event_id="e-1")
     batch = sent.in_one_message(SEALED["change"](market, event_id="e-1", sealed={"seller_id": "x"}), lost)
@@ -373,14 +373,14 @@ def test_a_copy_of_the_lost_request_in_the_junks_batch_hides_nothing(market):
 
 
 @pytest.mark.parametrize("key", [("order.paid", "order_id"), None])
-def test_a_forged_earlier_copy_of_the_newer_event_hides_nothing(market, key):
+def test_displacement_is_reported_despite_a_forged_copy_of_the_newer_event(market, key):
     lost, newer = RIVALS[key](market) if key else (order_paid(market.shop, event_id="e-1") for _ in range(2))
     assert [finding.kind for finding in run(market, [newer, lost], [newer], forged={0})] == ["displaced"]
 
 
 @pytest.mark.parametrize("is_forged", [False, True])
 @pytest.mark.parametrize("shares_event_id", [False, True])
-def test_only_an_authentic_lost_withdrawal_holds_back_the_transfer_with_its_id(
+def test_only_an_authentic_lost_withdrawal_blocks_the_transfer_with_its_id(
     market, is_forged, shares_event_id
 ):
     event = {"event_id": "e-1"} if shares_event_id else {}
@@ -393,7 +393,7 @@ def test_only_an_authentic_lost_withdrawal_holds_back_the_transfer_with_its_id(
     assert ("no valid key" in to_decision(finding, {}).remedy) == is_forged
 
 
-def test_a_replay_by_a_relay_of_an_earlier_release_resumes_nothing(market):
+def test_replay_by_an_earlier_releases_relay_counts_as_unverified(market):
     harness = market.harness
     with replaying(harness):
         harness.execute("""
@@ -406,8 +406,8 @@ def test_a_replay_by_a_relay_of_an_earlier_release_resumes_nothing(market):
     assert NOT_VERIFIED not in find_decisions(harness.engine, list)[1]
 
 
-def test_a_replay_begins_before_a_password_change_that_is_still_undecided(market):
-    """Its queue's watermark has passed it, but only its republished message has it decided in its place."""
+def test_replay_starts_before_a_pending_password_change(market):
+    """Its queue's watermark has passed it, but it is decided in the right order only if it is republished."""
     harness = market.harness
     harness.execute("DELETE FROM pending_events")
     harness.book_seller_requests(SEALED["change"](market))
@@ -424,7 +424,7 @@ def test_a_replay_begins_before_a_password_change_that_is_still_undecided(market
 
 
 @pytest.mark.parametrize("status", [BankStatus.PENDING, BankStatus.SETTLED])
-def test_at_any_bank_a_lost_payment_does_not_settle_the_transfer_that_took_its_id(make_harness, status):
+def test_lost_payment_does_not_settle_a_newer_transfer_with_its_id(make_harness, status):
     bank = ScriptedBank(submit=[TransferAnswer(BankStatus.REFUSED)], find=[TransferAnswer(status)])
     market = Market(harness := make_harness(bank))
     id_ = end_to_end_id_of(payout_id_of(market.shop, "w-1"))
@@ -448,7 +448,7 @@ def test_at_any_bank_a_lost_payment_does_not_settle_the_transfer_that_took_its_i
     harness.execute("DELETE FROM replays")
 
 
-def test_a_lost_refunds_debit_does_not_settle_a_newer_refund_before_the_replay_is_verified(market):
+def test_lost_refunds_debit_settles_no_newer_refund_before_replay_verification(market):
     harness = market.harness
     order = market.held()
     harness.send_bank_events(sent.bank_credited(sent.credit_data(order)))
@@ -481,7 +481,7 @@ def is_stopped(harness):
     return harness.value("SELECT EXISTS (SELECT FROM open_data_losses)")
 
 
-def test_a_finding_stops_payouts_after_an_undetected_loss_until_operators_have_reviewed_it(market):
+def test_displacement_after_an_undetected_loss_stops_payouts_until_reviewed(market):
     harness = market.harness
     stream = Stream(market.harness)
     lost, newer = RIVALS["order.paid", "order_id"](market)

@@ -33,7 +33,7 @@ def release(harness, shop, order):
     harness.fire_timers()
 
 
-def test_a_paid_withdrawal_that_lost_only_its_event_id_is_imported(set_up, harness, bank):
+def test_paid_withdrawal_whose_event_id_was_taken_is_imported(set_up, harness, bank):
     platform = harness.platform(shop := harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     lost = platform.withdraws(seller, 4_000, withdrawal_id="w-1")
@@ -77,7 +77,7 @@ def test_a_dispute_that_is_sent_again_under_new_ids_freezes_its_order(set_up, ha
     books_are_right(set_up)
 
 
-def test_an_entry_that_is_sent_again_under_an_id_of_its_own_funds_its_order(set_up, harness):
+def test_displaced_bank_entry_resent_under_a_new_id_funds_its_order(set_up, harness):
     shop = harness.a_shop()
     orders = [order_data(splits={seller: 10_000}) for seller in "ab"]
     harness.send_orders(*(order_paid(shop, order) for order in orders))

@@ -21,26 +21,26 @@ from workers.recovery.replay.store import (
 from workers.recovery.replay.windows import RequestedWithdrawal
 
 
-def test_it_waits_only_if_upcoming_releases_cover_the_whole_amount(harness: Harness) -> None:
+def test_withdrawal_waits_only_if_upcoming_releases_cover_its_whole_amount(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
     [hold] = harness.execute("SELECT seller_id, currency FROM holds WHERE shop_id = :shop", shop=shop)
 
-    def comes(amount: int, within: timedelta) -> bool:
+    def has_funds_soon(amount: int, within: timedelta) -> bool:
         withdrawal = RequestedWithdrawal(shop, hold.seller_id, hold.currency, amount)
         with harness.engine.connect() as connection:
             assert find_covered(connection, [withdrawal]) == set()
             return have_money_soon(connection, [withdrawal], within=within)
 
-    assert comes(10_000, timedelta(days=8))
-    assert not comes(10_000, timedelta(minutes=2)), "it is released in days"
-    assert not comes(10_001, timedelta(days=8)), "there is less"
+    assert has_funds_soon(10_000, timedelta(days=8))
+    assert not has_funds_soon(10_000, timedelta(minutes=2)), "it is released in days"
+    assert not has_funds_soon(10_001, timedelta(days=8)), "there is less"
 
 
 @pytest.mark.parametrize("matched_after", [1, 2])
-def test_it_waits_for_a_credit_that_is_matched_between_two_of_its_statements(harness, matched_after):
+def test_withdrawal_waits_for_a_credit_matched_during_the_check(harness, matched_after):
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 10_000})
     # The order and its credit commit without seeing each other.
@@ -64,19 +64,19 @@ def test_it_waits_for_a_credit_that_is_matched_between_two_of_its_statements(har
     assert [event.type for event in emitted] == ["order.funded"]
 
 
-def test_a_hold_that_waits_for_the_exposure_limit_is_not_waited_for(harness: Harness) -> None:
+def test_withdrawal_does_not_wait_for_a_hold_over_the_exposure_limit(harness: Harness) -> None:
     shop = harness.a_shop(funding="announced")
     harness.send_orders(order_paid(shop, order_data(splits={"s-1": 10_000})))
     [hold] = harness.execute("SELECT seller_id, currency FROM holds WHERE shop_id = :shop", shop=shop)
 
-    def comes() -> bool:
+    def has_funds_soon() -> bool:
         with harness.engine.connect() as connection:
             withdrawal = RequestedWithdrawal(shop, hold.seller_id, hold.currency, 10_000)
             return have_money_soon(connection, [withdrawal], within=timedelta(days=8))
 
-    assert comes()
+    assert has_funds_soon()
     harness.execute("UPDATE holds SET awaits_room = true WHERE shop_id = :shop", shop=shop)
-    assert not comes()
+    assert not has_funds_soon()
 
 
 def test_a_withdrawal_is_not_covered_by_a_release_that_came_after_it(harness):

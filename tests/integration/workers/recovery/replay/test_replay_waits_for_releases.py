@@ -55,7 +55,7 @@ def release_in_second_pass(harness, shop, amounts, workers):
     return [row.state for row in rows]
 
 
-def test_a_covered_withdrawal_does_not_wait_for_holds_that_fall_due_meanwhile(harness, shop):
+def test_covered_withdrawal_does_not_wait_for_newly_due_holds(harness, shop):
     due_order(harness, shop)
 
     def release_while_another_falls_due():
@@ -67,7 +67,7 @@ def test_a_covered_withdrawal_does_not_wait_for_holds_that_fall_due_meanwhile(ha
 
 
 @pytest.mark.parametrize("amounts", [[15_000], [10_000, 5_000]])
-def test_withdrawals_wait_for_such_a_hold_if_they_need_its_money(harness, shop, amounts):
+def test_withdrawals_wait_for_a_newly_due_hold_that_they_need(harness, shop, amounts):
     due_order(harness, shop)
     later = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, later))

@@ -1,4 +1,4 @@
-"""A replay begins at the oldest message that the database lacks, however long ago that came."""
+"""A replay begins at the oldest message that the database lacks, however long ago it arrived."""
 
 import json
 import threading
@@ -52,7 +52,7 @@ class Site:
     bodies: list[bytes] = field(default_factory=list)
 
     def publish(self, type_: str = "order.paid", **data: Any) -> str:
-        """Publish an event that nobody takes in, as an order; return its id."""
+        """Publish an event, by default an order, that no worker processes; return its id."""
         event_id = fresh("e")
         envelope = {
             "specversion": "1.0",
@@ -75,7 +75,7 @@ class Site:
             channel.basic_publish("holdfast.inbound", type_, body, properties, mandatory=True)
         self.bodies.append(body)
 
-    def take_in(self, event_id: str, at: str = "now") -> None:
+    def add_to_inbox(self, event_id: str, at: str = "now") -> None:
         self.write(
             """
             INSERT INTO inbox (source, event_id, type, received_at, content_hash)
@@ -100,15 +100,15 @@ class Site:
         with self.engine.begin() as connection:
             connection.execute(text(statement), values)
 
-    def moment_behind_all(self) -> datetime:
-        """AMQP's times are whole seconds, and the stream finds them by its chunks."""
+    def time_after_all_messages(self) -> datetime:
+        """Return a time after every message. AMQP has whole seconds, and a stream seeks by chunk."""
         came = len(self.bodies)
         reader = KeptReader(self.broker_url, KEPT_FOR_A_DAY.queue.name)
 
         def find() -> datetime | None:
             with self.engine.begin() as connection:
                 now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
-            self.take_in(self.publish(), at="epoch")
+            self.add_to_inbox(self.publish(), at="epoch")
             first = reader.find_first(now)
             return now if first is not None and first >= came else None
 
@@ -116,7 +116,7 @@ class Site:
 
     def replayed(self, wanted: int) -> list[str]:
         """Replay from now, with no margin; return the published ids, or the bodies of unreadable messages."""
-        now = self.moment_behind_all()
+        now = self.time_after_all_messages()
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             connection.channel().queue_purge(_QUEUE)
         with self.engine.begin() as connection:
@@ -135,8 +135,8 @@ class Site:
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             return int(connection.channel().queue_declare(queue, passive=True).method.message_count)
 
-    def carried_on(self, queue: str = _WITHDRAWALS, *, next_offset: int = 1) -> str:
-        """Go on at an offset, as another relay left it; return in which pass a message reaches the queue."""
+    def resume_replay(self, queue: str = _WITHDRAWALS, *, next_offset: int = 1) -> str:
+        """Resume at an offset, as another relay left it; return the pass in which a message is queued."""
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             connection.channel().queue_purge(queue)
         with self.engine.begin() as connection:
@@ -198,17 +198,17 @@ def site(database_url: str, make_vhost: Any, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_lost_message_processed_long_after_arrival_is_replayed(site: Site) -> None:
-    """It failed for longer than the margin; what came before and after it was taken in at once."""
-    known, forgotten, also_known, late = (site.publish() for _ in range(4))
+    """It failed for longer than the replay's margin; the messages around it were processed at once."""
+    known, lost_in_restore, also_known, late = (site.publish() for _ in range(4))
     for event_id in (known, also_known):
-        site.take_in(event_id)
-    assert site.replayed(2) == [forgotten, late]
+        site.add_to_inbox(event_id)
+    assert site.replayed(2) == [lost_in_restore, late]
 
 
-def test_the_stream_is_not_read_before_the_time_until_which_everything_was_processed(site):
+def test_replay_skips_messages_before_the_processed_watermark(site):
     """The first message is only a marker: a replay that read it would publish it."""
     site.publish()
-    processed_until = site.moment_behind_all()
+    processed_until = site.time_after_all_messages()
     lost = site.publish()
     site.write(
         "INSERT INTO forgotten (forgotten_id, forgotten_until, server, processed_until)"
@@ -218,8 +218,8 @@ def test_the_stream_is_not_read_before_the_time_until_which_everything_was_proce
     assert site.replayed(1) == [lost]
 
 
-def test_every_queues_watermark_is_renewed_although_no_work_waits(site, monkeypatch):
-    """Or the watermark of a queue that nothing awaits would stay where it was when the relay started."""
+def test_idle_queues_watermarks_are_still_refreshed(site, monkeypatch):
+    """Otherwise the watermark of a queue that nothing awaits would not move after the relay's start."""
     with site.engine.begin() as connection:
         now = read_now(connection)
         for queue in RETAINED_QUEUES:
@@ -235,10 +235,10 @@ def test_every_queues_watermark_is_renewed_although_no_work_waits(site, monkeypa
 
 
 @pytest.mark.release
-def test_an_old_lost_message_whose_id_was_taken_since_the_restore_is_reported(site):
+def test_old_lost_message_whose_id_was_reused_is_reported(site):
     event_id = site.publish("order.cancelled", order_id="o-1")
-    since = site.moment_behind_all()
-    site.take_in(event_id)
+    since = site.time_after_all_messages()
+    site.add_to_inbox(event_id)
     with site.engine.begin() as connection:
         assert replays.ask_for_replay(connection, since=since, asked_by="ada", why="restored")
     assert replay_next(site.process, threading.Event())
@@ -247,12 +247,12 @@ def test_an_old_lost_message_whose_id_was_taken_since_the_restore_is_reported(si
         assert replays.find_newest_replay(connection).not_taken == 1
 
 
-def test_a_replay_is_incomplete_if_the_stream_has_deleted_its_first_message_meanwhile(site):
+def test_replay_is_incomplete_if_its_first_message_has_expired(site):
     """Offset 0 is never a message here: it is the marker of an earlier search."""
     reader = KeptReader(site.broker_url, KEPT_FOR_A_DAY.queue.name)
     reader.find_end()
-    site.take_in(site.publish())
-    ask(site)
+    site.add_to_inbox(site.publish())
+    request_replay(site)
     with site.engine.begin() as connection:
         replay_id = replays.find_newest_replay(connection).replay_id
         replays.begin_replay(connection, replay_id, first_offset=0, last_offset=1, is_complete=True)
@@ -263,10 +263,10 @@ def test_a_replay_is_incomplete_if_the_stream_has_deleted_its_first_message_mean
 
 def test_messages_recorded_as_unreadable_or_forged_are_not_replayed_forever(site: Site) -> None:
     forged = site.publish()
-    forgotten = site.publish()
+    lost_in_restore = site.publish()
     site.record(site.bodies[0])
-    assert site.replayed(1) == [forgotten]
-    assert forged != forgotten
+    assert site.replayed(1) == [lost_in_restore]
+    assert forged != lost_in_restore
 
 
 @pytest.mark.release
@@ -290,7 +290,7 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
         "webhook-signature": message.signature,
     }
     site.publish_body("dispute.opened", message.body, headers)
-    first_limit = ask(site)
+    first_limit = request_replay(site)
     stopping = threading.Event()
     replaying = threading.Thread(target=replay_next, args=(site.process, stopping))
     replaying.start()
@@ -313,29 +313,29 @@ def test_orders_around_a_deferred_withdrawal_are_published_together(site):
     assert site.replayed(2) == [before, after]
 
 
-def test_a_withdrawal_waits_for_an_earlier_one_also_where_another_relay_goes_on(site: Site) -> None:
-    """Else it takes the money of the first, which was accepted and which the bank may have paid."""
+def test_withdrawal_order_is_kept_when_another_relay_resumes_the_replay(site: Site) -> None:
+    """Otherwise the second takes the money of the first, which was accepted and may have been paid."""
     seller = fresh("s")
-    wish = {"seller_id": seller, "currency": "EUR"}
-    site.publish("withdrawal.requested", withdrawal_id="w-1", amount=10_000, **wish)
-    site.publish("withdrawal.requested", withdrawal_id="w-2", amount=5_000, **wish)
+    of_seller = {"seller_id": seller, "currency": "EUR"}
+    site.publish("withdrawal.requested", withdrawal_id="w-1", amount=10_000, **of_seller)
+    site.publish("withdrawal.requested", withdrawal_id="w-2", amount=5_000, **of_seller)
     site.write(
         "INSERT INTO available_balances (shop_id, seller_id, currency, available_minor)"
         " VALUES ('acme', :seller, 'EUR', 5000)",
         seller=seller,
     )
     try:
-        assert site.carried_on() == "deferred"
+        assert site.resume_replay() == "deferred"
     finally:
         site.write("DELETE FROM available_balances WHERE seller_id = :seller", seller=seller)
 
 
 @pytest.mark.parametrize("next_offset", [0, 1])
-def test_a_password_change_waits_for_an_earlier_withdrawal_that_lacks_its_money(site, next_offset):
+def test_password_change_waits_for_an_earlier_unfunded_withdrawal(site, next_offset):
     seller = fresh("s")
     site.publish("withdrawal.requested", withdrawal_id="w-1", seller_id=seller, currency="EUR", amount=100)
     site.publish("seller.password_changed", seller_id=seller)
-    assert site.carried_on("payout.seller", next_offset=next_offset) == "deferred"
+    assert site.resume_replay("payout.seller", next_offset=next_offset) == "deferred"
 
 
 def a_held_withdrawal(site, harness, available):
@@ -349,7 +349,7 @@ def a_held_withdrawal(site, harness, available):
 @pytest.mark.parametrize(("available", "published_in"), [(100, "in_order"), (0, "deferred")])
 def test_a_held_withdrawal_is_republished_and_never_withheld(site, harness, available, published_in):
     a_held_withdrawal(site, harness, available)
-    assert site.carried_on(next_offset=0) == published_in
+    assert site.resume_replay(next_offset=0) == published_in
     site.write("DELETE FROM replays")
     harness.run()
 
@@ -360,7 +360,7 @@ def test_only_a_finalized_installation_waits_for_a_held_withdrawal(site, harness
     """No worker reads the queue here. To the relay that is the same as one of 0.8, which ignores the copy."""
     monkeypatch.setattr(runner, "_OLD_WORKERS_SECONDS", 0.0)
     a_held_withdrawal(site, harness, available=100)
-    ask(site)
+    request_replay(site)
     stopping = threading.Event()
     looks = []
 
@@ -377,7 +377,7 @@ def test_only_a_finalized_installation_waits_for_a_held_withdrawal(site, harness
     harness.run()
 
 
-def ask(site: Site) -> datetime:
+def request_replay(site: Site) -> datetime:
     """Request a replay, and return its first release limit."""
     with site.engine.begin() as connection:
         since = datetime.now(UTC) - timedelta(hours=1)
@@ -391,10 +391,10 @@ def lease(site: Site, seconds: float = 60) -> tuple[replays.Replay, datetime] | 
 
 
 @pytest.mark.release
-def test_a_replay_that_begins_right_after_an_outage_leaves_the_relay_consuming(site: Site) -> None:
+def test_relay_keeps_consuming_during_a_replay_right_after_an_outage(site: Site) -> None:
     """A failover is followed by a replay, which waits for the relay's own consumers to record forgeries."""
     site.publish()
-    ask(site)
+    request_replay(site)
     failures = [OperationalError("SELECT", {}, psycopg.OperationalError("connection refused"))]
 
     @event.listens_for(site.engine, "before_cursor_execute")
@@ -416,7 +416,7 @@ def test_a_replay_that_begins_right_after_an_outage_leaves_the_relay_consuming(s
 
 
 def test_a_relay_that_lost_its_lease_records_no_progress(site: Site) -> None:
-    ask(site)
+    request_replay(site)
     replay, expired = lease(site, seconds=0)
     assert lease(site) is not None
     progress = replays.ReplayProgress(next_offset=7)
@@ -428,9 +428,9 @@ def test_a_relay_that_lost_its_lease_records_no_progress(site: Site) -> None:
 
 
 @pytest.mark.release
-def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> None:
-    """What is left of the lease is how long a replay stands still after its relay is killed."""
-    ask(site)
+def test_replay_lease_is_renewed_in_the_background_for_short_periods(site: Site) -> None:
+    """The remaining lease is how long a replay stalls after its relay is killed."""
+    request_replay(site)
     replay, held_until = lease(site, seconds=0)
 
     def seconds_left() -> float | None:
@@ -442,8 +442,8 @@ def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> 
         assert wait_until(seconds_left, timeout_s=90) <= 5
 
 
-def test_progress_without_a_time_leaves_the_release_limit(site):
-    first_limit = ask(site)
+def test_replay_progress_without_a_time_keeps_the_release_limit(site):
+    first_limit = request_replay(site)
     with site.engine.begin() as connection:
         replay = replays.find_newest_replay(connection)
         replays.advance_replay(connection, replay.replay_id, replays.ReplayProgress(next_offset=7))

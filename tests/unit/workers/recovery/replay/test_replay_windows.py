@@ -71,36 +71,37 @@ def windows(messages):
     return found
 
 
-def test_independent_orders_are_one_window() -> None:
+def test_independent_orders_are_replayed_in_one_window() -> None:
     orders = [order(f"o-{number}") for number in range(5)]
     assert windows(orders) == [orders]
 
 
-def test_a_dispute_comes_after_its_order_and_alone() -> None:
+def test_dispute_is_replayed_alone_after_its_order() -> None:
     messages = [order("o-1"), dispute("o-1"), dispute("o-3"), order("o-2")]
     assert windows(messages) == [[message] for message in messages]
 
 
-def test_a_seller_is_enrolled_before_they_withdraw() -> None:
+def test_enrolment_is_replayed_before_the_sellers_withdrawal() -> None:
     enrolled = kept("seller.enrolled", {"seller_id": "s-1"}, event_id="e-s")
     assert windows([enrolled, withdrawal("s-1")]) == [[enrolled], [withdrawal("s-1")]]
 
 
-def test_withdrawals_of_one_seller_come_one_after_another() -> None:
+def test_withdrawals_of_one_seller_are_replayed_in_sequence() -> None:
     first = withdrawal("s-1")
     second = withdrawal("s-1", 2)
     other = withdrawal("s-2")
     assert windows([first, second, other]) == [[first, other], [second]]
 
 
-def test_the_same_event_twice_is_two_windows() -> None:
+def test_duplicate_event_is_replayed_in_a_later_window() -> None:
     assert windows([order("o-1"), order("o-1"), order("o-2")]) == [
         [order("o-1"), order("o-2")],
         [order("o-1")],
     ]
 
 
-def test_orders_with_one_reference_keep_their_order_so_that_the_same_one_is_rejected() -> None:
+def test_orders_with_one_reference_are_replayed_in_their_original_sequence() -> None:
+    """The same order is then rejected as the first time."""
     first, second = (
         kept("order.paid", {"order_id": id_, "bank_reference": reference}, event_id=id_)
         for id_, reference in (("o-1", "RF18 5390"), ("o-2", "rf185390"))
@@ -117,7 +118,7 @@ def test_withdrawals_between_orders_add_one_window_for_all_sellers() -> None:
     ]
 
 
-def test_a_debit_does_not_take_the_money_of_an_earlier_withdrawal() -> None:
+def test_debit_is_replayed_after_an_earlier_withdrawal() -> None:
     assert windows([withdrawal("s-1"), debit()]) == [[withdrawal("s-1")], [debit()]]
 
 
@@ -128,14 +129,14 @@ def test_a_debit_overtakes_neither_its_order_nor_its_credit() -> None:
     assert windows([order("o-1"), credit, debit(), again]) == [[order("o-1"), credit], [debit()], [again]]
 
 
-def test_a_forged_timestamp_does_not_count() -> None:
+def test_forged_timestamp_is_ignored_for_the_latest_signing_time() -> None:
     forged = kept("order.paid", {"order_id": "o-2"}, **{"webhook-timestamp": str(SIGNED_AT + 3_600)})
     assert latest([order("o-1"), forged], lambda sample: sample != forged) == datetime.fromtimestamp(
         SIGNED_AT, UTC
     )
 
 
-def test_withdrawal_names_its_seller_and_signing_time() -> None:
+def test_parsed_withdrawal_has_its_seller_and_signing_time() -> None:
     asked = withdrawal("s-1")
     assert (asked.kind, asked.withdrawals) == (
         ReplayKind.WITHDRAWAL,
@@ -152,7 +153,7 @@ def test_withdrawal_names_its_seller_and_signing_time() -> None:
     assert latest([asked], lambda _: True) == datetime.fromtimestamp(SIGNED_AT, UTC)
 
 
-def test_what_can_t_be_read_depends_on_nothing() -> None:
+def test_unreadable_message_has_no_dependencies() -> None:
     garbage = parse_retained(
         KeptMessage(
             0,
@@ -208,7 +209,7 @@ def may_overtake(later, earlier):
 
 
 @given(st.lists(st.sampled_from(_SAMPLES)))
-def test_windows_hold_every_message_once_and_after_those_it_depends_on(samples) -> None:
+def test_each_message_is_replayed_once_and_after_its_dependencies(samples) -> None:
     messages = [
         replace(sample, message=replace(sample.message, offset=offset))
         for offset, sample in enumerate(samples)
