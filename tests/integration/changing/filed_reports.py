@@ -98,15 +98,15 @@ def variables(url):
     }
 
 
-def holdfast(*words):
+def holdfast(*arguments):
     with redirect_stdout(io.StringIO()) as printed:
-        ended = run_command(list(words))
-    assert ended.exit_code == 0, (words, ended.message)
+        ended = run_command(list(arguments))
+    assert ended.exit_code == 0, (arguments, ended.message)
     return printed.getvalue()
 
 
 def list_reports(engine, months):
-    """Name the reports of the months between these first days, each as words that `read_report` takes."""
+    """Name the reports of the months between these first days, each as a string that `read_report` takes."""
     with engine.connect() as connection:
         query = "SELECT DISTINCT shop_id, seller_id FROM postings WHERE seller_id <> '' ORDER BY 1, 2"
         sellers = connection.execute(text(query)).all()
@@ -133,13 +133,13 @@ def list_reports(engine, months):
 
 def read_report(engine, name):
     """Return a CSV report as a list of rows, the first being its header, and any other as its JSON."""
-    kind, *words = name.split()
+    kind, *arguments = name.split()
     if kind == "holdfast":
-        return _rows(holdfast(*words))
+        return _rows(holdfast(*arguments))
     with engine.connect() as connection:
         now = connection.scalar(text("SELECT clock_timestamp()"))
         snapshot = Snapshot(connection, now, now, now)
-        match kind, words:
+        match kind, arguments:
             case "seller-totals", [shop, start, end]:
                 query = SellerTotalsQuery.model_validate({"from": start, "to": end})
                 return _reported(read_seller_totals(snapshot, shop, query))

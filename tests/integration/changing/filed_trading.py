@@ -1,7 +1,7 @@
 """
 A small marketplace whose trade, from November to February, has every kind of posting.
 
-Each story is a generator: it acts, and yields the time at which it goes on. Most corrections fall into a
+Each story is a generator: it acts, and yields the time at which it continues. Most corrections fall into a
 later month than their sale, because that is where a report can go wrong. Amounts are euro cents, the
 commission is 10 %, and holds are released after three days.
 """

@@ -77,7 +77,7 @@ _CONSTANT_DEFAULT = re.compile(r"DEFAULT ('[^']*'|-?\d+(\.\d+)?|TRUE|FALSE|NULL)
 
 @dataclass(frozen=True, slots=True)
 class _Facts:
-    """A statement on one line, and what a rule asks about it."""
+    """A statement on one line, and the facts about it that the rules need."""
 
     sql: str
     in_transaction: bool
@@ -167,7 +167,7 @@ _RULES: tuple[tuple[str, Callable[[_Facts], bool]], ...] = (
 
 
 def problems_of(migration: Migration) -> list[str]:
-    """Return a sentence for each thing that would stop the workers or break the release before."""
+    """Return a message for each operation that would block workers or break the previous release."""
     found = [f"{table}: every row is written again" for table in sorted(migration.rewritten)]
     constrained: set[str] = set()
     for statement in migration.statements:
@@ -199,14 +199,15 @@ def _problems_of_repeating(migration: Migration) -> list[str]:
     last = max(
         (number for number, statement in enumerate(statements) if not statement.in_transaction), default=0
     )
+    committed_early = [" ".join(statement.sql.split()) for statement in statements[:last]]
     return [
         f"is committed early, and fails when the migration is repeated after a lock timeout: {sql[:160]}"
-        for statement in statements[:last]
-        if _FAILS_THE_SECOND_TIME.search(sql := " ".join(statement.sql.split()))
+        for sql in committed_early
+        if _FAILS_THE_SECOND_TIME.search(sql)
     ]
 
 
 def _table_of(sql: str) -> str:
-    """Return the table that a statement changes; empty where it is none."""
+    """Return the table that a statement changes, or an empty string."""
     found = _CHANGES.match(sql)
     return found[1] if found else ""

@@ -4,7 +4,7 @@ Record a release's SQL statements and reports before the next release changes th
     DATABASE_URL=postgresql://… .local/venv/bin/python tests/integration/changing/record_release.py FOLDER
 
 on an empty database that the release's own `holdfast migrate` made, in a checkout of the release. The folder
-is then committed, and `test_old_code_on_the_new_schema.py` carries it out on every schema that follows.
+is then committed, and `test_old_code_on_the_new_schema.py` replays it on every schema that follows.
 `test_filed_reports.py` requires the same reports of every later release. They are recorded in a temporary
 database beside that one, so the login must be a superuser.
 """
@@ -60,8 +60,8 @@ from workers.relay import recorder
 from workers.relay.reconciler import ask_for_returns, report_manual_reviews, sweep
 
 
-def work(engine: Engine) -> Transcript:
-    """Everything that workers do, as one thread does it; the transcript of it."""
+def run_workload(engine: Engine) -> Transcript:
+    """Run every kind of worker activity in one thread, and return its transcript."""
     with written_down(engine) as transcript:
         bank = ScriptedBank(submit=[PENDING, SETTLED, REJECTED, SETTLED], find=[SETTLED])
         harness = Harness(engine, bank=bank)
@@ -102,7 +102,7 @@ def _orders(harness: Harness, shop: str) -> None:
         order_paid(shop, order_data(bank_reference=first["bank_reference"])),
         order_paid(shop, order_data() | {"amount": -1}),
     )
-    # Before the shop's word, after it, of another amount, and the same line with other content.
+    # Credits before the order, after it, of another amount, and the same line with other content.
     harness.send_bank_events(bank_credited(credit_data(third)))
     harness.send_orders(order_paid(shop, third))
     line = credit_data(first)
@@ -229,7 +229,7 @@ def _relay(harness: Harness, engine: Engine) -> None:
 
 
 def _messages(revision: str) -> dict[str, Any]:
-    """What may lie in a queue while the next release comes, and what shops were promised to read."""
+    """Return the messages that may be queued during an upgrade, and the event fields promised to shops."""
     return {
         "revision": revision,
         "events": [
@@ -265,7 +265,7 @@ def main(folder: Path) -> None:
     url = os.environ["DATABASE_URL"]
     migrate(url)
     with database_engine(url) as engine:
-        transcript = work(engine)
+        transcript = run_workload(engine)
         with engine.connect() as connection:
             revision = current_revision(connection)
     folder.mkdir(exist_ok=True)

@@ -79,11 +79,11 @@ def csv_differences(then, now, place):
     yield from differences(records(*then), records(*now), place)
 
 
-def test_release_0_7_1_is_the_first_that_is_pinned():
+def test_filed_reports_are_recorded_from_release_0_7_1():
     assert RELEASES[0].name == "release_0_7_1"
 
 
-def test_the_closed_months_have_every_kind_of_posting_that_their_release_knew(filed):
+def test_recorded_months_have_every_posting_kind_of_their_release(filed):
     assert filed_reports.posting_kinds(filed["reports"]) == {*filed["posting_kinds"]}
 
 

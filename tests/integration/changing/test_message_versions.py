@@ -1,4 +1,4 @@
-"""Messages outlive releases: in queues, in delay lanes for days, and in the programs of shops."""
+"""Messages outlive releases: in queues, in delay queues for days, and in shops' programs."""
 
 import json
 from typing import Any
@@ -24,8 +24,8 @@ def test_events_of_a_release_are_still_accepted(messages: dict[str, Any]) -> Non
         assert not isinstance(validate_data(envelope.type, envelope.data), InvalidData), envelope.type
 
 
-def test_content_counts_as_the_same_as_a_release_counted_it(messages: dict[str, Any]) -> None:
-    """Else a repeat of an order from before the update would be refused as a conflict."""
+def test_content_hashes_equal_those_of_earlier_releases(messages: dict[str, Any]) -> None:
+    """Otherwise a repeat of an order from before the upgrade would be refused as a conflict."""
     for old in messages["events"]:
         data = validate_data(old["event"]["type"], old["event"]["data"])
         assert not isinstance(data, InvalidData)
@@ -60,7 +60,7 @@ def _without_new_values(field, schema, released):
 
 
 def test_shops_still_find_every_field_that_a_release_promised(messages: dict[str, Any]) -> None:
-    """Types and fields are only ever added: a shop ignores what it does not know, and misses what is gone."""
+    """Types and fields are only ever added: a shop can ignore a new one, but breaks if one is removed."""
     for type_, promised in messages["outgoing"].items():
         schema = OUTGOING[type_].model_json_schema(mode="serialization")["properties"]
         for name, emitted in promised["fields"].items():

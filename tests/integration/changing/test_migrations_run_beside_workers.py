@@ -34,8 +34,8 @@ def _engine(url: str) -> Engine:
     return create_engine("postgresql+psycopg://" + url.split("://", 1)[1])
 
 
-def carried_out(url: str) -> list[Migration]:
-    """Run all migrations after the first release's, one by one, and write down what they send."""
+def record_migrations(url: str) -> list[Migration]:
+    """Run all migrations after the first release's, one by one, and record their statements."""
     migrate(url, to=FIRST_RELEASE)
     engine = _engine(url)
     sent: list[SentStatement] = []
@@ -83,15 +83,15 @@ def _files(connection: Any) -> dict[str, int]:
     return {row.relname: row.file for row in rows}
 
 
-def test_the_names_of_the_files_give_the_order_in_which_alembic_runs_them() -> None:
-    """Processes go by the names alone."""
+def test_migration_file_names_sort_in_alembics_order() -> None:
+    """Processes derive the order from the file names alone."""
     *later, first = ScriptDirectory.from_config(migrations._config()).walk_revisions()
     named = [script.revision for script in revisions.scripts_after(first.revision)]
     assert named == [script.revision for script in reversed(later)]
 
 
-def test_no_migration_keeps_the_workers_waiting_or_breaks_the_release_before(blank: str) -> None:
-    made = carried_out(blank)
+def test_no_migration_blocks_workers_or_breaks_the_previous_release(blank: str) -> None:
+    made = record_migrations(blank)
     assert made, "there are migrations after the first release"
     assert {migration.revision: problems_of(migration) for migration in made if problems_of(migration)} == {}
 
@@ -125,14 +125,14 @@ def test_no_migration_keeps_the_workers_waiting_or_breaks_the_release_before(bla
         ("SET lock_timeout = 0", "time-out"),
     ],
 )
-def test_lint_finds(statement: str, complaint: str) -> None:
+def test_lint_reports_each_unsafe_statement(statement: str, complaint: str) -> None:
     existing = frozenset({"payments", "holds", "inbox", "events"})
     migration = Migration("9999", False, (SentStatement(statement, in_transaction=True),), existing)
     [problem] = problems_of(migration)
     assert complaint in problem
 
 
-def test_lint_finds_a_validation_behind_the_lock_of_its_own_transaction() -> None:
+def test_lint_reports_validating_a_constraint_in_the_transaction_that_adds_it() -> None:
     statements = (
         SentStatement("ALTER TABLE holds ADD CONSTRAINT x CHECK (amount_minor > 0) NOT VALID", True),
         SentStatement("ALTER TABLE holds VALIDATE CONSTRAINT x", True),
@@ -141,7 +141,7 @@ def test_lint_finds_a_validation_behind_the_lock_of_its_own_transaction() -> Non
     assert "migration of its own" in problem
 
 
-def test_lint_finds_what_cannot_be_repeated_after_an_index_has_timed_out() -> None:
+def test_lint_reports_a_migration_that_cannot_be_retried_after_a_timeout() -> None:
     statements = (
         SentStatement("CREATE TABLE fresh (x integer)", True),
         SentStatement("CREATE INDEX CONCURRENTLY x ON holds (shop_id)", False),
@@ -150,12 +150,12 @@ def test_lint_finds_what_cannot_be_repeated_after_an_index_has_timed_out() -> No
     assert "when the migration is repeated" in problem
 
 
-def test_lint_finds_rows_that_are_written_again() -> None:
+def test_lint_reports_a_table_rewrite() -> None:
     migration = Migration("9999", False, (), frozenset({"holds"}), rewritten=frozenset({"holds"}))
     assert problems_of(migration) == ["holds: every row is written again"]
 
 
-def test_lint_lets_pass_what_is_harmless() -> None:
+def test_lint_accepts_harmless_statements() -> None:
     harmless = [
         "CREATE TABLE fresh (x integer PRIMARY KEY)",
         "CREATE INDEX y ON fresh (x)",
@@ -168,7 +168,7 @@ def test_lint_lets_pass_what_is_harmless() -> None:
     assert problems_of(Migration("9999", False, statements, frozenset({"holds", "shops"}))) == []
 
 
-def test_a_contraction_must_say_which_code_it_leaves_running() -> None:
+def test_contract_migration_must_set_the_oldest_compatible_code() -> None:
     drop = SentStatement("ALTER TABLE holds DROP COLUMN rearmed_at", in_transaction=True)
     mark = SentStatement("UPDATE deployment SET oldest_code = '9998'", in_transaction=True)
     existing = frozenset({"holds", "deployment"})
@@ -178,12 +178,12 @@ def test_a_contraction_must_say_which_code_it_leaves_running() -> None:
 
 
 @pytest.mark.parametrize(("index", "problems"), [("holds_due_idx", 0), ("payments_reference_key", 1)])
-def test_a_contraction_may_drop_an_index_without_excluding_code_unless_it_is_unique(index, problems) -> None:
+def test_dropping_an_index_needs_oldest_code_only_if_it_is_unique(index, problems) -> None:
     drop = SentStatement(f"DROP INDEX CONCURRENTLY IF EXISTS {index}", in_transaction=False)
     assert len(problems_of(Migration("9999", True, (drop,), frozenset({"holds", "payments"})))) == problems
 
 
-def test_a_migration_that_gets_no_lock_gives_up_soon_and_changes_nothing(blank: str) -> None:
+def test_migration_that_gets_no_lock_times_out_without_changes(blank: str) -> None:
     migrate(blank, to=FIRST_RELEASE)
     with psycopg.connect(blank) as worker:
         worker.execute("LOCK TABLE deployment IN ROW EXCLUSIVE MODE")
@@ -230,7 +230,7 @@ def next_release(tmp_path: Path) -> Path:
     return folder
 
 
-def test_older_code_starts_on_a_schema_that_only_expanded_and_refuses_one_that_contracted(
+def test_older_code_accepts_an_expanded_schema_and_refuses_a_contracted_one(
     blank: str, next_release: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     migrate(blank)

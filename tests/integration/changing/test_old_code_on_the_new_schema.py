@@ -1,8 +1,8 @@
 """
 The previous release works on a newer schema, and the new code can continue from its data.
 
-`release_*/transcript.jsonl` is everything that a release's workers send to the database, written down from
-the release itself by `record_release.py`. Carried out here on today's schema, it must do what it did then.
+`release_*/transcript.jsonl` is everything that a release's workers send to the database, recorded from the
+release itself by `record_release.py`. Replayed on the current schema, it must have the same effects.
 """
 
 import json
@@ -67,7 +67,7 @@ def messages_of(release: Path) -> dict[str, Any]:
 
 
 def replay_transcript(transcript: Transcript, engine: Engine) -> list[str]:
-    """Carry out a transcript; return what came out differently from when it was written."""
+    """Replay a transcript; return the statements whose row counts differ from the recording."""
     different = []
     for transaction in transcript.transactions:
         with engine.begin() as connection:
@@ -78,15 +78,15 @@ def replay_transcript(transcript: Transcript, engine: Engine) -> list[str]:
     return different
 
 
-def nothing_is_wrong(engine: Engine) -> None:
-    """The accountant and the audit agree; how long something has waited since then is left out."""
+def assert_ledger_is_consistent(engine: Engine) -> None:
+    """The ledger checks and the audit pass, except checks of how long something has waited."""
     assert find_violations(engine) == {}
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
         findings = [
             finding
             for finding in run_audit(connection)
             if "transaction_timestamp()" not in finding.check.statement
-            # What was recorded moved holds into the past, and their postings not.
+            # The recording backdated holds, but not their postings.
             and finding.check.name != "holds_are_as_posted"
         ]
     assert len(findings) > 10
@@ -94,7 +94,7 @@ def nothing_is_wrong(engine: Engine) -> None:
 
 
 def unpublished_commands(engine: Engine) -> list[CommandRow]:
-    """What old code has committed and nobody has carried out, as it waits in the queues."""
+    """Return the commands that old code has committed and that still wait to be executed."""
     with engine.connect() as connection:
         rows = connection.execute(
             text("""
@@ -107,29 +107,29 @@ def unpublished_commands(engine: Engine) -> list[CommandRow]:
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-def test_a_releases_statements_do_on_the_new_schema_what_they_did_on_its_own(
+def test_old_releases_sql_has_the_same_effects_on_the_new_schema(
     release: Path, url: str, engine: Engine
 ) -> None:
-    """Until `migrate --contract`, that is; a new database would get the contractions, too."""
+    """That holds until `migrate --contract`; a new database would get the contractions too."""
     migrate(url)
     assert replay_transcript(load(release / "transcript.jsonl"), engine) == []
-    nothing_is_wrong(engine)
+    assert_ledger_is_consistent(engine)
 
 
 def test_the_last_release_works_while_its_own_contraction_is_deferred(url: str, engine: Engine) -> None:
     migrate(url)
     assert replay_transcript(load(RELEASES[-1] / "transcript.jsonl"), engine) == []
-    nothing_is_wrong(engine)
+    assert_ledger_is_consistent(engine)
 
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-def test_new_code_goes_on_with_rows_and_commands_that_a_release_left(
+def test_new_code_continues_from_an_old_releases_rows_and_commands(
     release: Path, url: str, engine: Engine
 ) -> None:
     assert replay_transcript(load(release / "transcript.jsonl"), engine) == []
     migrate(url)
-    nothing_is_wrong(engine)
+    assert_ledger_is_consistent(engine)
     harness = Harness(engine, bank=ScriptedBank(submit=[SETTLED], find=[SETTLED]))
     commands = unpublished_commands(engine)
     assert {row.command for row in commands} >= {"hold_funds", "release_hold", "submit_transfer"}
@@ -137,7 +137,7 @@ def test_new_code_goes_on_with_rows_and_commands_that_a_release_left(
         harness.handle(row)
     harness.run()
     harness.close()
-    nothing_is_wrong(engine)
+    assert_ledger_is_consistent(engine)
 
 
 @pytest.mark.release
@@ -148,10 +148,8 @@ def test_the_current_statements_can_be_recorded_for_the_next_release(url, engine
     assert load(tmp_path / "transcript.jsonl").statements == transcript.statements
 
 
-def test_the_replay_notices_a_column_that_is_gone_and_one_that_old_code_does_not_fill(
-    url: str, engine: Engine
-) -> None:
-    """A check that cannot fail proves nothing."""
+def test_transcript_replay_fails_on_a_renamed_or_new_required_column(url: str, engine: Engine) -> None:
+    """This shows that the replays above can fail."""
     transcript = load(RELEASES[0] / "transcript.jsonl")
     for change, complaint in (
         ("ALTER TABLE holds RENAME COLUMN rearmed_at TO armed_again_at", "rearmed_at"),
@@ -166,7 +164,7 @@ def test_the_replay_notices_a_column_that_is_gone_and_one_that_old_code_does_not
             connection.execute(text(change))
         with pytest.raises(Exception, match=complaint):
             replay_transcript(transcript, engine)
-    # And one that refuses nothing but hides rows is seen by the counts.
+    # A change that only hides rows would show in the recorded row counts.
     assert [use for use in _all(transcript) if use.rows > 0]
 
 

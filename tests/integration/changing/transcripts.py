@@ -1,9 +1,9 @@
 """
 Record a release's SQL statements with their parameters, and replay them later.
 
-The text of a statement is kept once, its uses refer to it; values that JSON does not know carry their type's
-name. Everything that a statement of the workers says about a row comes as a value from the process, so that
-carrying it out again makes the same rows on another database.
+Each statement's text is stored once, and its uses refer to it. Values that JSON cannot represent carry their
+type's name. The workers pass every value of a row as a parameter, so a replay creates the same rows in
+another database.
 """
 
 import base64
@@ -29,7 +29,7 @@ _PACKED = {"uuid[]": UuidArray, "bytea[]": ByteaArray, "json[]": JsonArray, "byt
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """A statement as it was carried out: its values, and how many rows it changed or returned."""
+    """One execution of a statement: its values, and how many rows it changed or returned."""
 
     statement: str
     values: dict[str, Any]
@@ -64,10 +64,10 @@ def written_down(engine: Engine) -> Iterator[Transcript]:
         if uses := running.pop(connection, None):
             transcript.transactions.append(uses)
 
-    def forget(connection: Connection) -> None:
+    def discard(connection: Connection) -> None:
         running.pop(connection, None)
 
-    listeners = [("after_cursor_execute", note), ("commit", keep), ("rollback", forget)]
+    listeners = [("after_cursor_execute", note), ("commit", keep), ("rollback", discard)]
     for name, listener in listeners:
         event.listen(engine, name, listener)
     try:

@@ -24,12 +24,12 @@ class TimePasses(ModelComparison):
         alarms=st.sampled_from(["ring", "ring twice", "are lost"]),
     )
     def the_clock_jumps(self, seconds: int, alarms: str) -> None:
-        """Alarms that fall due meanwhile ring, ring twice or are lost; the sweep makes good what was lost."""
+        """Timers that fall due meanwhile fire once, twice or never; the overdue scan recovers lost ones."""
         self._clock_forward(seconds)
         rings = {"ring": 1, "ring twice": 2, "are lost": 0}[alarms]
         due = self._take_due_timers()
         for _ in range(rings):
-            self._ring(due)
+            self._fire(due)
         if rings:
             self.books.release_due(self.books.orders)
         self._clock_forward(MINUTE)
@@ -47,16 +47,16 @@ class TimePasses(ModelComparison):
         early=st.booleans(),
     )
     def the_clock_ticks(self, minutes: int, rings: int, *, early: bool) -> None:
-        """What is due by now rings, late, once or twice, or later still; others may ring early."""
+        """Due timers fire late, once or twice, or wait longer still; others may fire early."""
         self._clock_forward(minutes * MINUTE)
         if early:
-            ringing = [row for _, row in self.alarms if row.command == "release_hold"]
-            self.alarms = [alarm for alarm in self.alarms if alarm[1].command != "release_hold"]
-            self._ring(ringing)
+            early_timers = [row for _, row in self.timers if row.command == "release_hold"]
+            self.timers = [timer for timer in self.timers if timer[1].command != "release_hold"]
+            self._fire(early_timers)
             self.books.release_due(self.books.orders)
         due = self._take_due_timers() if rings else []
         for _ in range(rings):
-            self._ring(due)
+            self._fire(due)
         if rings:
             self.books.release_due(self.books.orders)
             if any(row.command.startswith("check_") for row in due):
@@ -69,7 +69,7 @@ class TimePasses(ModelComparison):
         self.behind_seconds = 20
 
     @step()
-    def the_ledger_is_sealed(self) -> None:
+    def the_ledger_is_rolled_up(self) -> None:
         with self.engine.begin() as connection:
             roll_up_postings(connection)
 
@@ -82,6 +82,6 @@ class TimePasses(ModelComparison):
 
     def _take_due_timers(self) -> list[CommandRow]:
         self._gather_timers()
-        due = [row for at, row in self.alarms if at <= self.books.now]
-        self.alarms = [alarm for alarm in self.alarms if alarm[0] > self.books.now]
+        due = [row for at, row in self.timers if at <= self.books.now]
+        self.timers = [timer for timer in self.timers if timer[0] > self.books.now]
         return due

@@ -57,9 +57,8 @@ class DisputesAndRefunds(ModelComparison):
         emitted = self._send("send_buyer_requests", event)
         refusal = self.books.refusal(order, refunds)
         assert types_of(emitted)["refund.accepted"] == (refusal is None)
-        assert [event.data["reason"] for event in emitted if event.type == "refund.rejected"] == [
-            refusal
-        ] * bool(refusal)
+        reasons = [event.data["reason"] for event in emitted if event.type == "refund.rejected"]
+        assert reasons == ([refusal] if refusal else [])
         if refusal is None:
             self._give_back(order, refunds, refund_id)
 
@@ -73,7 +72,7 @@ class DisputesAndRefunds(ModelComparison):
 
 
 def _asked(order: Order, sellers: Sequence[str], amounts: list[int | None]) -> dict[str, int]:
-    """`-1` asks for all that is left of it, or for one too many where nothing is."""
+    """`-1` requests the seller's whole remainder, or one unit too much if nothing is left."""
     return {
         seller: (order.holds[seller].unclaimed or 1) if amount == -1 else amount
         for seller, amount in zip(sellers, amounts, strict=False)

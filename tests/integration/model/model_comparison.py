@@ -53,7 +53,7 @@ class Step:
 def step(
     *, when: Callable[[Any], object] = lambda _: True, often: int = 1, **needs: st.SearchStrategy[Any]
 ) -> Callable[[Method], Method]:
-    """Let a method be one of the steps, `often` as often as others."""
+    """Register a method as a step, with the relative weight `often`."""
 
     def note(method: Method) -> Method:
         method.steps = [Step(method.__name__, when, needs)] * often  # type: ignore[attr-defined]
@@ -79,8 +79,8 @@ class ModelComparison(RuleBasedStateMachine):
         self.harness = Harness(self.engine, bank=self.bank)
         self.unannounced: list[dict[str, Any]] = []
         self.sent: list[tuple[str, InboundEvent]] = []
-        # Alarms, with the time at which each is to ring.
-        self.alarms: list[tuple[int, CommandRow]] = []
+        # Timers, with the time at which each is due.
+        self.timers: list[tuple[int, CommandRow]] = []
         self.unswept_seconds = 0
         self.behind_seconds = 0
 
@@ -120,15 +120,15 @@ class ModelComparison(RuleBasedStateMachine):
         assume(at_bank.order is None or len(at_bank.order.credits) == 1)
         at_bank.state = "unknown"
         if self.bank.mood in {"settle", "reject", "accept"}:
-            self.books.hear(at_bank, self.bank.words[at_bank.end_to_end_id])
+            self.books.apply_bank_status(at_bank, self.bank.words[at_bank.end_to_end_id])
 
     def _bank_was_asked(self) -> None:
         for at_bank in self.books.at_bank:
-            word = self.bank.words.get(at_bank.end_to_end_id)
-            if at_bank.state in OPEN_AT_BANK and word is not None:
-                self.books.hear(at_bank, word)
+            bank_status = self.bank.words.get(at_bank.end_to_end_id)
+            if at_bank.state in OPEN_AT_BANK and bank_status is not None:
+                self.books.apply_bank_status(at_bank, bank_status)
             elif at_bank.state in OPEN_AT_BANK and self._was_cancelled_for_a_debt(at_bank):
-                self.books.hear(at_bank, BankStatus.REJECTED)
+                self.books.apply_bank_status(at_bank, BankStatus.REJECTED)
 
     def _was_cancelled_for_a_debt(self, at_bank: AtBank) -> bool:
         """A payout that the bank lost is not sent again while its seller has a debt, and fails later."""
@@ -136,11 +136,11 @@ class ModelComparison(RuleBasedStateMachine):
         return self.harness.execute(outcome, id=at_bank.end_to_end_id) == [("failed", "insufficient_funds")]
 
     def _gather_timers(self) -> None:
-        """Alarms are set at the present time; the clock stands still until the next step."""
-        self.alarms += [(self.books.now - -row.delay_ms // 1000, row) for row in self.harness.delayed]
+        """Collect timers as set at the current time; the clock does not move until the next step."""
+        self.timers += [(self.books.now - -row.delay_ms // 1000, row) for row in self.harness.delayed]
         self.harness.delayed = []
 
-    def _ring(self, rows: Sequence[CommandRow]) -> None:
+    def _fire(self, rows: Sequence[CommandRow]) -> None:
         self.harness.commands += rows
         self.harness.run()
         self._gather_timers()
@@ -151,7 +151,7 @@ def types_of(emitted: list[EmittedEvent]) -> Counter[str]:
 
 
 def forget_everything(engine: Engine) -> None:
-    """Empty the tables, those that refuse it too: the next example begins with a new history."""
+    """Empty the tables, including append-only ones, so that the next example has a new history."""
     emptied = [
         table.name for table in metadata.sorted_tables if table.name not in {*KEPT, "safeguard_changes"}
     ]

@@ -231,9 +231,10 @@ class OrdersAndCredits(TimePasses):
 
     def _parted(self) -> list[Order]:
         """
-        Orders that are confirmed, of which the bank may take a part.
+        Return the funded orders whose credit the bank may partly reverse.
 
-        Off a refund that has failed it would be taken first, which these books do not know.
+        Orders with a failed refund are excluded: the reversal would reduce that refund first, which the
+        reference ledger does not model.
         """
         spare = self.books.spare_credits
         failed = [

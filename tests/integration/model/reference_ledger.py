@@ -45,7 +45,7 @@ class Hold:
         return self.left - self.claimed - self.fee_back - self.given - self.fee_given
 
     def fee_in(self, share: int) -> int:
-        """The shop keeps the fee on what stays, as far as seller and shop each have their part."""
+        """Return the fee in `share`. The shop keeps the remainder's fee, within what each side has."""
         fee = self.fee_left - round((self.unclaimed - share) * self.rate)
         return min(share, self.fee_left, max(0, fee, share - (self.unclaimed - self.fee_left)))
 
@@ -109,12 +109,12 @@ class ReferenceLedger:
         self.available: Counter[str] = Counter()
         self.owed: Counter[str] = Counter()
         self.wrong_passwords: Counter[str] = Counter()
-        # By bank reference: credits that nobody claims, and debits whose credit has not come.
+        # By bank reference: unmatched credits, and debits whose credit has not come.
         self.spare_credits: Counter[str] = Counter()
         self.early_debits: Counter[str] = Counter()
         self.amount_of: dict[str, int] = {}
 
-    # Orders and the bank's word about them.
+    # Orders and their bank entries.
 
     def announce(self, data: dict[str, Any]) -> Order:
         terms = self.terms
@@ -153,10 +153,10 @@ class ReferenceLedger:
             order.credits = [data["amount"]]
             order.charged_back = False
             self._restore(order)
-        return self._go_on(order)
+        return self._continue_after_credit(order)
 
     def debit(self, data: dict[str, Any]) -> None:
-        """One that names no credit takes one of which all is left."""
+        """A debit that names no credit reverses one that is still whole."""
         reference = data["bank_reference"]
         self.amount_of[reference] = data["amount"]
         order = self._order_of(data)
@@ -204,12 +204,12 @@ class ReferenceLedger:
             part, {seller: hold.unclaimed for seller, hold in released.items()}
         ).items():
             self._take(seller, released[seller], share, released[seller].fee_in(share))
-        return self._go_on(order)
+        return self._continue_after_credit(order)
 
     def part_comes_again(self, order: Order) -> list[AtBank]:
         order.credits.append(order.missing)
         self._restore(order)
-        return self._go_on(order)
+        return self._continue_after_credit(order)
 
     def deliver(self, order: Order, named: list[str]) -> list[str]:
         """Return the sellers whose holds are scheduled."""
@@ -256,7 +256,7 @@ class ReferenceLedger:
     ) -> None:
         for order in orders:
             may = not order.charged_back and (order.funded or self.announced)
-            # A debit that nobody understands could be of its credit.
+            # An unmatched debit could be the reversal of its credit.
             may = may and not self.early_debits[order.data["bank_reference"]]
             for seller, hold in order.holds.items():
                 due = hold.release_at <= self.now - overdue_by
@@ -356,16 +356,16 @@ class ReferenceLedger:
     def at_bank(self) -> list[AtBank]:
         return [*self.refunds, *self.payouts]
 
-    def hear(self, at_bank: AtBank, word: BankStatus) -> None:
+    def apply_bank_status(self, at_bank: AtBank, bank_status: BankStatus) -> None:
         at_bank.state = {
             BankStatus.SETTLED: "settled",
             BankStatus.REJECTED: "failed",
             BankStatus.PENDING: "submitted",
-        }[word]
-        if at_bank.order is None and word is BankStatus.REJECTED:
+        }[bank_status]
+        if at_bank.order is None and bank_status is BankStatus.REJECTED:
             self._earn_all(at_bank.parts)
 
-    def take_back_in(self, settled: AtBank) -> None:
+    def book_return(self, settled: AtBank) -> None:
         settled.state = "returned"
         if settled.order is None:
             self._earn_all(settled.parts)
@@ -423,7 +423,7 @@ class ReferenceLedger:
         self.owed[seller] += share - fee - taken
 
     def _restore(self, order: Order) -> None:
-        """All of its money is here again: holds are whole, and sellers have what was claimed of them."""
+        """The order is fully funded again: its holds are whole, and sellers get their clawbacks back."""
         for seller, hold in order.holds.items():
             self._earn(seller, hold.claimed)
             hold.claimed = hold.fee_back = 0
@@ -435,8 +435,8 @@ class ReferenceLedger:
             elif taken:
                 hold.state = "frozen" if hold.disputes else "held"
 
-    def _go_on(self, order: Order) -> list[AtBank]:
-        """Release what waited only for the bank's word; return the refunds that did."""
+    def _continue_after_credit(self, order: Order) -> list[AtBank]:
+        """Release holds that waited only for the bank's credit; return the refunds that waited for it."""
         self.release_due([order])
         if not order.funded or self.early_debits[order.data["bank_reference"]]:
             return []

@@ -63,7 +63,7 @@ class ProviderBooks:
 
 
 class Cards(RuleBasedStateMachine):
-    """Holdfast hears of everything late and in any order. At the end it must agree with the provider."""
+    """Holdfast gets every event late and in any order. At the end it must agree with the provider."""
 
     @initialize(funding=st.sampled_from(["confirmed", "announced"]))
     def begin(self, funding):
@@ -272,7 +272,7 @@ def _audit_engine(database_url):
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("examples", [EXAMPLES] if IS_LONG_RUN else [4, EXAMPLES // 2])
 @pytest.mark.timeout(0 if IS_LONG_RUN else 600)
-def test_card_payments_end_as_the_providers_books_say_in_any_order_of_events(engine, examples):
+def test_card_payments_match_the_providers_books_in_any_event_order(engine, examples):
     print(f"HOLDFAST_MODEL_SEED={SEED} repeats this run")  # noqa: T201 - pytest shows it with a failure
     Cards.engine = engine
     run_state_machine_as_test(

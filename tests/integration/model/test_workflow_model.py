@@ -19,7 +19,7 @@ from workers.escrow.holds.release_conditions import Hold, Release, ReleaseDecisi
 
 @pytest.fixture(scope="module")
 def engine(database_url: str, clock: SteppedClock) -> Iterator[Engine]:
-    """Opened after the clock was put in."""
+    """An engine that is opened after the test clock is installed."""
     assert clock
     with database_engine(database_url) as engine:
         yield engine
@@ -36,7 +36,7 @@ def audit_engine(database_url, clock):
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("examples", [EXAMPLES] if IS_LONG_RUN else [6, EXAMPLES])
 @pytest.mark.timeout(0 if IS_LONG_RUN else 600)
-def test_the_handlers_agree_with_the_plain_books_in_any_order_of_events(
+def test_handlers_match_the_reference_ledger_in_any_event_order(
     engine: Engine, clock: SteppedClock, examples: int
 ) -> None:
     print(f"HOLDFAST_MODEL_SEED={SEED} repeats this run")  # noqa: T201 - pytest shows it with a failure
@@ -63,7 +63,7 @@ def test_the_handlers_agree_with_the_plain_books_in_any_order_of_events(
     )
 
 
-def test_the_model_notices_a_rule_that_is_broken(
+def test_model_detects_an_injected_fee_error(
     engine: Engine, clock: SteppedClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A model that agrees with everything proves nothing: here each release keeps one minor unit too much."""

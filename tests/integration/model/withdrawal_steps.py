@@ -76,16 +76,18 @@ class WithdrawalsAtTheBank(ModelComparison):
         decided=st.none() | st.sampled_from([BankStatus.SETTLED, BankStatus.REJECTED]),
         is_asked=st.booleans(),
     )
-    def the_bank_thinks(self, mood: str, decided: BankStatus | None, *, is_asked: bool) -> None:
-        """It may decide what it has, be asked about it, and will answer in another mood from here on."""
+    def the_bank_changes_its_behaviour(
+        self, mood: str, decided: BankStatus | None, *, is_asked: bool
+    ) -> None:
+        """The bank may decide pending transfers and be queried, and then answers with another behaviour."""
         self.bank.mood = mood
         if decided is not None:
             self.bank.decides(decided)
         if is_asked:
             self._gather_timers()
-            asking = [row for _, row in self.alarms if row.command.startswith("check_")]
-            self.alarms = [alarm for alarm in self.alarms if alarm[1] not in asking]
-            self._ring(asking)
+            asking = [row for _, row in self.timers if row.command.startswith("check_")]
+            self.timers = [timer for timer in self.timers if timer[1] not in asking]
+            self._fire(asking)
             self._bank_was_asked()
 
     @step(when=lambda self: any(transfer.state == "settled" for transfer in self.books.at_bank), pick=PICK)
@@ -94,4 +96,4 @@ class WithdrawalsAtTheBank(ModelComparison):
         back = settled[pick % len(settled)]
         self.bank.sends_back(back.end_to_end_id)
         self.harness.collect_returns()
-        self.books.take_back_in(back)
+        self.books.book_return(back)

@@ -70,7 +70,7 @@ class Workflow(OrdersAndCredits, DisputesAndRefunds, WithdrawalsAtTheBank):
 
 
 def _ledger(harness: Harness) -> dict[tuple[str, str], int]:
-    """Every account but cash and received, which are what all others leave over."""
+    """Return every account's balance except cash and received, which follow from the others."""
     rows = harness.execute(
         """
         SELECT CASE WHEN account IN ('held', 'available', 'in_payout', 'refundable', 'receivable')

@@ -18,7 +18,7 @@ from tests.workflow_support.schemas import in_schema
 _UPDATE = re.compile(r"\s*UPDATE (payments|holds|bank_credits|bank_debits)\b.*\bunnest\(", re.DOTALL)
 
 
-def test_no_update_of_an_order_can_be_planned_as_a_join_with_the_whole_table(harness):
+def test_order_updates_are_never_planned_as_whole_table_joins(harness):
     plans = {}
 
     def explain(connection, _cursor, statement, values, *_):

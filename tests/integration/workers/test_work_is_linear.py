@@ -144,7 +144,7 @@ def test_a_backlog_adds_no_work_to_a_batch(work):
     assert_at_most(beside_backlog, lambda stage: alone[stage].total() + BACKLOG // 3)
 
 
-def test_ten_times_the_batch_is_ten_times_the_work(work):
+def test_work_grows_linearly_with_the_batch_size(work):
     _, small, large = work
     assert small["credits"].total() >= BATCH
     assert_at_most(large, lambda stage: 12 * small[stage].total())

@@ -1,4 +1,4 @@
-"""What our own queues carry, and what shops read."""
+"""Encoding and validation of the commands on internal queues."""
 
 import json
 from typing import Any
@@ -53,7 +53,7 @@ HOSTILE_BODIES = [
 
 
 @pytest.mark.parametrize("kind", COMMANDS.values(), ids=COMMANDS)
-def test_a_command_is_read_as_it_was_written(kind: type[Command]) -> None:
+def test_command_round_trips_through_json(kind: type[Command]) -> None:
     command = _a_command(kind)
     assert decode_command(kind, command.model_dump_json().encode()) == command
 
@@ -69,7 +69,7 @@ def test_a_command_carries_one_to_512_ids(kind: type[Command]) -> None:
 
 
 @pytest.mark.parametrize("body", HOSTILE_BODIES, ids=lambda body: ascii(body)[:40])
-def test_anything_else_on_our_own_queues_is_a_malformed_command(body: bytes) -> None:
+def test_invalid_body_is_a_malformed_command_with_a_short_message(body: bytes) -> None:
     with pytest.raises(MalformedCommand) as caught:
         decode_command(HoldFunds, body)
     assert str(caught.value).startswith("hold_funds: ")
@@ -78,7 +78,7 @@ def test_anything_else_on_our_own_queues_is_a_malformed_command(body: bytes) -> 
 
 
 @given(st.binary(max_size=200))
-def test_arbitrary_bytes_are_a_malformed_command_and_nothing_worse(body: bytes) -> None:
+def test_arbitrary_bytes_raise_only_malformed_command(body: bytes) -> None:
     with pytest.raises(MalformedCommand):
         decode_command(HoldFunds, body)
 
@@ -89,12 +89,12 @@ def test_the_count_of_tries_is_a_small_whole_number(tries: str) -> None:
         decode_command(CheckTransfer, f'{{"payout_ids": ["{ID}"], "tries": {tries}}}'.encode())
 
 
-def test_the_count_of_tries_starts_at_none() -> None:
+def test_count_of_tries_defaults_to_zero() -> None:
     assert decode_command(CheckTransfer, f'{{"payout_ids": ["{ID}"]}}'.encode()).tries == 0
 
 
-def test_a_command_carries_ids_of_rows_and_nothing_that_could_decide() -> None:
-    """Who forges a command can do nothing that the rows do not already allow."""
+def test_commands_carry_only_row_ids_and_a_retry_count() -> None:
+    """A forged command can then do nothing that the rows do not already allow."""
     for kind in COMMANDS.values():
         for name in kind.model_fields:
             assert name.endswith(_OF_ROWS) or (kind, name) in {

@@ -29,7 +29,7 @@ STORED_FOR_PASSKEYS = [
 
 
 @pytest.mark.parametrize("detail", [*STORED_BY_GATES, refuse_until_finalized("it cannot be done").detail])
-def test_a_gates_refusal_is_recognized(detail):
+def test_version_gate_refusal_is_recognized(detail):
     assert is_gate_refusal(detail)
     assert not is_new_passkey_refusal(detail)
 
@@ -41,12 +41,12 @@ def test_a_new_passkeys_refusal_is_recognized(detail):
 
 
 @pytest.mark.parametrize("detail", ["", UNKNOWN_SELLER.detail])
-def test_another_refusal_is_neither(detail):
+def test_other_refusals_are_not_mistaken_for_gate_or_passkey_refusals(detail):
     assert not is_gate_refusal(detail)
     assert not is_new_passkey_refusal(detail)
 
 
-def test_no_pool_words_such_a_refusal_itself():
+def test_workers_do_not_hard_code_gate_or_passkey_refusal_texts():
     pools = ("workers/payment/", "workers/escrow/", "workers/payout/")
     found = {
         text
