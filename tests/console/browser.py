@@ -38,7 +38,7 @@ def chromium():
                 "console",
                 lambda line: "Content Security Policy" in line.text and complaints.append(line.text),
             )
-            tab.on("request", lambda one: one.url.startswith(own) or complaints.append(one.url))
+            tab.on("request", lambda request: request.url.startswith(own) or complaints.append(request.url))
             if path is not None:
                 tab.goto(path)
             return tab

@@ -82,7 +82,7 @@ class Phone:
         options = {"timezone_id": "Europe/Berlin", "locale": "en-US", **options}
         options["device_scale_factor"] = 2 if SCREENSHOTS else 1
         self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, **options)
-        self.tab.on("request", lambda one: self.requests.append(one))  # noqa: PLW0108 - takes no built-in
+        self.tab.on("request", lambda request: self.requests.append(request))  # noqa: PLW0108 - takes no built-in
         self.tab.on("pageerror", lambda error: self.errors.append(error.stack))
         self.tab.add_init_script(SLOW_TO_DISMISS)
         if not has_x25519:
@@ -95,7 +95,7 @@ class Phone:
 
     @property
     def sent(self):
-        return [one.post_data_json for one in self.requests if one.method == "POST"]
+        return [request.post_data_json for request in self.requests if request.method == "POST"]
 
     def words(self, key):
         """Return a pattern for a catalogue's text, whatever is filled in."""

@@ -89,7 +89,9 @@ READ_NUMBERS = """async (calls) => {
 
 def test_each_country_has_its_fields_and_the_number_is_confirmed(open_form):
     phone = open_form(None)
-    assert phone.tab.evaluate(READ_NUMBERS, [list(one) for one in NUMBERS]) == [one[2] for one in NUMBERS]
+    assert phone.tab.evaluate(READ_NUMBERS, [list(example) for example in NUMBERS]) == [
+        example[2] for example in NUMBERS
+    ]
     phone.field("account.holder").fill("山田 太郎")
     phone.control("account.number", "radio").check()
     phone.field("account.country").select_option("JP")

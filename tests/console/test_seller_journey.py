@@ -120,12 +120,13 @@ def test_a_seller_enrols_withdraws_and_is_then_paid_weekly(open_tab, system, pag
 
 
 def assert_no_secret_left_the_browser(phone, token, system, page):
-    bodies = [one.post_data for one in phone.requests if one.method == "POST"]
+    bodies = [request.post_data for request in phone.requests if request.method == "POST"]
     assert len(bodies) >= 5
     # Only the header that is meant for it has the token.
-    headers = [{**one.headers, "authorization": ""} for one in phone.requests]
+    headers = [{**request.headers, "authorization": ""} for request in phone.requests]
     sent = json.dumps(
-        [[one.url for one in phone.requests], headers, list(map(json.loads, bodies))], ensure_ascii=False
+        [[request.url for request in phone.requests], headers, list(map(json.loads, bodies))],
+        ensure_ascii=False,
     )
     assert list(canaries.seen_in(sent)) == []
     stored = phone.tab.evaluate("JSON.stringify([sessionStorage, localStorage, document.cookie])")
@@ -157,7 +158,7 @@ def test_a_seller_enrols_with_a_passkey_adds_an_account_replaces_it_and_is_paid(
     phone.control("passkey.approve").click()
     phone.sees("passkey.replaced")
     shop.wait_for_event("seller.accepted", seller_id=seller, change="passkey_set")
-    assert len({one["userHandle"] for one in device.passkeys}) == 2
+    assert len({passkey["userHandle"] for passkey in device.passkeys}) == 2
 
     device.remove()
     shop.wait_for_event("hold.released", seller_id=seller)
@@ -194,7 +195,7 @@ def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(open_tab, s
     phone.sees("state.paid")
     phone.tab.reload()
     phone.sees("state.paid")
-    assert len({one.post_data_json["id"] for one in phone.requests if one.method == "POST"}) == 1
+    assert len({request.post_data_json["id"] for request in phone.requests if request.method == "POST"}) == 1
     assert withdrawals_of(system, seller) in ([(3_000, "accepted")], [(4_000, "accepted")])
 
 
@@ -364,7 +365,9 @@ def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(sys
                 pass
         assert response.json()["accepted"] is False
         assert response.json()["reason"] == "invalid_data"
-    assert [one for one in withdrawals_of(system, victim) if one not in before] == [(100, "rejected")]
+    assert [withdrawal for withdrawal in withdrawals_of(system, victim) if withdrawal not in before] == [
+        (100, "rejected")
+    ]
 
 
 @pytest.mark.parametrize("has_x25519", [True, False])
@@ -374,7 +377,7 @@ def test_another_jose_library_opens_what_the_browser_seals(open_tab, page, has_x
     phone = Phone(open_tab, page.url, "none", has_x25519=has_x25519)
     seal = "async ([content, key]) => (await import('/static/seal.js')).seal(content, key)"
     first, second = (phone.tab.evaluate(seal, [content, key.public_jwk]) for _ in range(2))
-    assert any("/vendor/" in one.url for one in phone.requests) != has_x25519
+    assert any("/vendor/" in request.url for request in phone.requests) != has_x25519
     # A new ephemeral key and initialisation vector each time.
     assert set(first.split(".")) & set(second.split(".")) == {""}
     script = """

@@ -389,7 +389,7 @@ def test_an_unanswered_request_is_repeated_unchanged(visit, shop, lost):
         phone.sees("passkey.unanswered")
     phone.control("accounts.add").click()
     expect(phone.tab.get_by_role("listitem")).to_have_count(2)
-    assert len({str(one) for one in phone.sent}) == 3
+    assert len({str(body) for body in phone.sent}) == 3
 
 
 def test_a_reload_does_not_create_a_second_passkey(visit, shop):

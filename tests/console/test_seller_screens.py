@@ -66,7 +66,7 @@ def fill(market):
     weekly = {"interval": "weekly", "day": 5, "currency": "EUR"}
     market.sell(market.enrol("ended"), 10_000)
     market.harness.send_seller_requests(
-        *(market.platform.sets_schedule(one, **weekly) for one in ("ada", "ended"))
+        *(market.platform.sets_schedule(seller, **weekly) for seller in ("ada", "ended"))
     )
     market.harness.send_seller_requests(market.platform.removes_destination("ended", "d-1"))
     market.sell(market.enrol("closed"), 10_000)
@@ -415,6 +415,6 @@ def test_amounts_are_read_as_people_type_them(open_tab, url):
             return cases.map(([text, digits]) => [text, digits,
                 ...[".", ","].map(mark => parseAmount(text, { currency: "EUR", digits }, mark))]);
         }""",
-        [list(one) for one in TYPED],
+        [list(example) for example in TYPED],
     )
     assert list(map(tuple, read)) == TYPED

@@ -37,7 +37,7 @@ class Shell:
         ran = subprocess.run(["bash", "-c", script], check=False, capture_output=True, text=True, **place)
         assert ran.returncode == 0, command + ran.stdout + ran.stderr
         printed, *variables, _ = ran.stdout.split("\0")
-        self.variables = dict(one.split("=", 1) for one in variables)
+        self.variables = dict(variable.split("=", 1) for variable in variables)
         return printed
 
 
@@ -91,7 +91,9 @@ def test_a_copy_takes_orders_to_a_payout_and_a_refund_and_disputes_to_their_ends
         printed = {
             command: (wait_for(command, text) if text else shell.type(command)) for command, text in steps
         }
-        pay_to = next(json.loads(one)["pay_to"] for one in printed.values() if "pay_to" in (one or ""))
+        pay_to = next(
+            json.loads(output)["pay_to"] for output in printed.values() if "pay_to" in (output or "")
+        )
         assert (pay_to["iban"], pay_to["amount"]) == ("NL41MOCK0000000001", 1_000)
         sellers = f"curl --noproxy '*' 127.0.0.1:{port}/sellers"
         phone = Phone(open_tab, *json.loads(shell.type(f"{sellers}/A/link -X POST"))["url"].split("/#"))

@@ -75,8 +75,8 @@ class Reader:
         def balances():
             answer = self.python["holdfast"].request("balance.requested", {})
             return {
-                one["seller_id"]: (one["held"], one["available"], one["paid_out"])
-                for one in answer.data["balances"]
+                balance["seller_id"]: (balance["held"], balance["available"], balance["paid_out"])
+                for balance in answer.data["balances"]
             }
 
         wait_until(lambda: balances() == expected, what="the pages' amounts", log=lambda: str(balances()))

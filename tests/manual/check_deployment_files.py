@@ -79,7 +79,7 @@ def test_compose_needs_nothing_of_an_optional_service(secret_files, tmp_path):
             secret_files.path(process.name).unlink()
     assert compose_services(tmp_path).keys() == {
         "prometheus",
-        *(one.name for one in PROCESSES.values() if not one.optional),
+        *(process.name for process in PROCESSES.values() if not process.optional),
     }
 
 
@@ -96,11 +96,15 @@ def test_compose_reads_the_trial_servers_alone_and_with_the_workers(secret_files
 def test_kustomize_builds_the_whole_installation_without_the_finalizing_job(identity, tmp_path):
     write_files(tmp_path, image=DEFAULT_IMAGE, overwrite=False, identity=identity)
     built = subprocess.check_output([program("kubectl"), "kustomize", tmp_path / "kubernetes"])
-    documents = {(one["kind"], one["metadata"]["name"]): one for one in yaml.safe_load_all(built)}
+    documents = {
+        (document["kind"], document["metadata"]["name"]): document for document in yaml.safe_load_all(built)
+    }
     del documents["Namespace", identity.namespace]
-    assert {one["metadata"]["namespace"] for one in documents.values()} == {identity.namespace}
+    assert {document["metadata"]["namespace"] for document in documents.values()} == {identity.namespace}
     everything = {
-        (one.kind, one.name) for one in manifests() if one.kind not in {"Kustomization", "Namespace"}
+        (manifest.kind, manifest.name)
+        for manifest in manifests()
+        if manifest.kind not in {"Kustomization", "Namespace"}
     }
     assert everything ^ documents.keys() == {
         ("Job", "holdfast-contract"),
@@ -179,7 +183,11 @@ def definitions():
     """Return the definitions of the custom resources: the real ones, or ones that accept any field."""
     if "CRD_FOLDER" in os.environ:
         return "\n---\n".join(path.read_text() for path in Path(os.environ["CRD_FOLDER"]).glob("*.yaml"))
-    kinds = {one.kind: one.document["apiVersion"] for one in manifests() if not one.is_kubernetes_own}
+    kinds = {
+        manifest.kind: manifest.document["apiVersion"]
+        for manifest in manifests()
+        if not manifest.is_kubernetes_own
+    }
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     return yaml.safe_dump_all(
         {
@@ -205,7 +213,7 @@ def test_an_api_server_accepts_every_manifest_and_admits_every_pod(secret_files,
     wait_until(lambda: kubectl(*wait, check=False).returncode == 0, what="the definitions are established")
     folders = sorted((tmp_path / "kubernetes").glob("*/"), key=lambda folder: folder.name != "before-update")
     created = [line for folder in folders for line in kubectl("apply", "-k", folder).stdout.splitlines()]
-    assert len(created) == len([one for one in manifests() if one.kind != "Kustomization"])
+    assert len(created) == len([manifest for manifest in manifests() if manifest.kind != "Kustomization"])
     kubectl("apply", "-k", tmp_path / "kubernetes")
     kubectl("apply", "--server-side", "-f", secret_files.folder / KUBERNETES_SECRETS)
     # No controller runs, so create what they would: the service account, and a pod of each template.

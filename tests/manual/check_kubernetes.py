@@ -156,7 +156,9 @@ def orders_arriving(machine):
     machine.run("systemctl is-active load; touch enough")
     machine.wait_for("! systemctl is-active load")
     statuses = machine.run("cat statuses").split()
-    assert [one for one in statuses if not one.startswith("2")] == [], machine.run("journalctl -u load")
+    assert [status for status in statuses if not status.startswith("2")] == [], machine.run(
+        "journalctl -u load"
+    )
     held = "SELECT count(DISTINCT order_id), sum(amount_minor) FROM holds WHERE order_id LIKE 'load-%'"
     machine.wait_for(
         f'runuser -u postgres -- psql -At holdfast -c "{held}"'
@@ -178,5 +180,5 @@ def replace_the_pods(machine):
 
 def assert_no_container_restarted(machine):
     for pod in json.loads(machine.run("kubectl get pods -o json"))["items"]:
-        restarts = sum(one["restartCount"] for one in pod["status"].get("containerStatuses", ()))
+        restarts = sum(container["restartCount"] for container in pod["status"].get("containerStatuses", ()))
         assert restarts == 0, machine.run(f"kubectl logs --previous {pod['metadata']['name']}")

@@ -112,9 +112,11 @@ def browser_of(office, issuer, tmp_path_factory):
 
     @contextmanager
     def browser_of(email, **headers):
-        with Browser(public, verify=context, headers=headers | ({"X-Person": email} if email else {})) as one:
-            one.headers["Origin"] = public
-            yield one
+        with Browser(
+            public, verify=context, headers=headers | ({"X-Person": email} if email else {})
+        ) as browser:
+            browser.headers["Origin"] = public
+            yield browser
 
     with office.another_console(**settings) as console:
         (folder / "proxy.toml").write_text(documented("toml", local | {"http://127.0.0.1:8480": console}))

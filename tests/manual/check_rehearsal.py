@@ -52,7 +52,9 @@ def test_the_rehearsal_pays_a_seller_after_a_rotation(machine):
     init = init.replace("127.0.0.1:8700", f"127.0.0.1:{machine.servers.ports['bank']}")
     printed = machine.run(f"{init} --installation staging --development", types=PASSWORDS.values())
     port = choose_ports(machine.folder / "mock-bank.json", ["http"])["http"]
-    start, empty, pay, advance = (one.replace("8090", str(port)) for one in commands_under("Play the bank"))
+    start, empty, pay, advance = (
+        command.replace("8090", str(port)) for command in commands_under("Play the bank")
+    )
     with ExitStack() as leaving:
         with machine.running(run):
             reference = open_for_business(machine, re.search(r"--ed25519 (\S+)", printed)[1])
@@ -83,7 +85,7 @@ def open_for_business(machine, bank_key):
         machine.run(command)
     log_in, *register = commands_under("Add the bank")
     log_in_again, enable, instructions, _link = commands_under("The first payout")
-    for shown in (*(f"{log_in}; {one}" for one in register), f"{log_in_again}; {enable}"):
+    for shown in (*(f"{log_in}; {command}" for command in register), f"{log_in_again}; {enable}"):
         command = shown.replace(iso_files.OURS, "NL41MOCK0000000001").replace("BYLADEM1001", "MOCKNL2A")
         proposal = json.loads(machine.run(f"BANK_PUBLIC_KEY={bank_key}; {command} --json"))["proposal"]
         machine.run(approve.replace("approve 1", f"approve {proposal}"))
@@ -100,7 +102,9 @@ def rotate(machine):
     on_the_node = shlex.join(["env", *(f"{name}={value}" for name, value in variables.items())])
     machine.run(f"{on_the_node} {find_broker().folder}/{in_broker}", types=[for_broker])
     file = machine.folder / "etc" / "escrow.env"
-    database_url, broker_url = (read_file(file)[f"HOLDFAST_{one}_URL"] for one in ("DATABASE", "BROKER"))
+    database_url, broker_url = (
+        read_file(file)[f"HOLDFAST_{server}_URL"] for server in ("DATABASE", "BROKER")
+    )
     with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
         psycopg.connect(database_url)
     with pytest.raises(ProbableAuthenticationError), connect(broker_url, name="test"):
@@ -116,7 +120,9 @@ def ask_the_api(machine, path):
 
 def wait_for(machine, type_):
     def find():
-        return next((one for one in ask_the_api(machine, "events")["events"] if one["type"] == type_), None)
+        return next(
+            (event for event in ask_the_api(machine, "events")["events"] if event["type"] == type_), None
+        )
 
     return wait_until(find, what=type_, log=(machine.folder / "run.log").read_text, poll_seconds=1)
 

@@ -28,7 +28,7 @@ from tests.workflow_support.monitoring import alertmanager, prometheus
 pytestmark = pytest.mark.timeout(1800)
 
 _NAMES = ("production", "staging")
-_POOLS = [name for name, one in PROCESSES.items() if not one.optional or name == "bank"]
+_POOLS = [name for name, process in PROCESSES.items() if not process.optional or name == "bank"]
 _TIMEOUT_SECONDS = 420
 
 

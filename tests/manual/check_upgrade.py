@@ -273,7 +273,11 @@ class Site:
         """Return the payments of all pain.001 files, once there are so many."""
 
         def payments():
-            return [one for path in self.folder.glob("out/*.xml") for one in read_payment_file(path).payments]
+            return [
+                payment
+                for path in self.folder.glob("out/*.xml")
+                for payment in read_payment_file(path).payments
+            ]
 
         wait_until(lambda: len(payments()) >= count, what=f"{count} payments", log=lambda: str(payments()))
         return payments()
@@ -475,7 +479,9 @@ def trade(site, shop, between):
     withdraw(shop, "w-5", 25)
     site.wait_for("SELECT state FROM holds WHERE order_id IN ('o-8', 'o-9')", [("released",)] * 2)
     shop.wait_for_event("payout.submitted", withdrawal_id="w-5")
-    wait_until(lambda: 25_00 in [one.amount_minor for one in site.wait_for_payments(1)], what="w-5 in a file")
+    wait_until(
+        lambda: 25_00 in [payment.amount_minor for payment in site.wait_for_payments(1)], what="w-5 in a file"
+    )
 
 
 def roll_back(site):
@@ -516,7 +522,7 @@ def upgrade(site, shop, *, rolls_back):
 
 def finish(site, shop, proposals):
     """Resolve the disputes, approve the proposals, deliver the old files again, and let the bank pay."""
-    assert {one["proposal"] for one in site.as_operator("ben", "proposal list")} == set(proposals)
+    assert {proposal["proposal"] for proposal in site.as_operator("ben", "proposal list")} == set(proposals)
     site.as_operator("ada", f"proposal approve {proposals[-1]}", exit_code=1)
     for number, refunded in ((4, refunds(20)), (5, [])):
         shop.wait_for_event("hold.frozen", order_id=f"o-{number}")
@@ -581,12 +587,16 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site, ver
             ("recovered", None, 30 * 100),
         ],
     )
-    assert sorted((one.payee_account, one.amount_minor) for one in site.wait_for_payments(8)) == sorted(
+    assert sorted(
+        (payment.payee_account, payment.amount_minor) for payment in site.wait_for_payments(8)
+    ) == sorted(
         [("DE89370400440532013000", euros * 100) for euros in withdrawn]
         + [(iso_files.BUYERS, euros * 100) for euros in paid_back]
     )
     assert [*site.folder.glob("in/*"), *site.folder.glob("refused/*")] == []
-    assert [one["state"] for one in site.as_operator("ada", "provider settlements")] == ["booked"] * 3
+    assert [settlement["state"] for settlement in site.as_operator("ada", "provider settlements")] == [
+        "booked"
+    ] * 3
     assert SHOP_IBAN[-4:] in str(site.as_operator("ada", "shop destination list acme"))
     for nothing in ("provider overcharges", "quarantine list", "proposal list"):
         assert site.as_operator("ada", nothing) == []

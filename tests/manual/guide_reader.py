@@ -36,7 +36,7 @@ def read_example_profile():
 
 def page_request(keys, type_, id_field, data, secret, *, seller_id="s-1"):
     """Return the body that the seller page's script sends."""
-    [key] = [one for one in keys if one["use"] == "enc"]
+    [key] = [key for key in keys if key["use"] == "enc"]
     event_id = f"page-{secrets.token_hex(16)}"
     inside = {"shop_id": "acme", "seller_id": seller_id, "event_id": event_id, id_field: event_id}
     sealed = jwe.encrypt_compact(
@@ -81,7 +81,9 @@ class Reader:
         self.type(pip.replace("./holdfast ./holdfast/clients/python", "*.whl"))
 
     def init(self, command):
-        printed = self.type(command, "".join(f"{one}\n{one}\n" for one in _PASSWORDS.values()).encode())
+        printed = self.type(
+            command, "".join(f"{password}\n{password}\n" for password in _PASSWORDS.values()).encode()
+        )
         self._bank_key = re.search(r"bank key add hausbank --ed25519 (\S+)", printed)[1]
 
     def init_for_containers(self, options, profile_folder):
@@ -182,7 +184,9 @@ class Reader:
                 page = json.loads(answer.stdout)
                 self._events += page["events"]
                 self._next_page = f"?cursor={page['next']}"
-            return any(one["type"] == type_ and data.items() <= one["data"].items() for one in self._events)
+            return any(
+                event["type"] == type_ and data.items() <= event["data"].items() for event in self._events
+            )
 
         wait_until(has_come, what=type_, log=self.machine.read_log, timeout_s=TIMEOUT_SECONDS, poll_seconds=1)
 

@@ -141,7 +141,7 @@ def provide_disks(machine):
 def publish_services(machine):
     """Give each Service its name, as the cluster's DNS would; return their addresses."""
     services = json.loads(machine.run("kubectl get services -o json"))["items"]
-    addresses = {one["metadata"]["name"]: one["spec"]["clusterIP"] for one in services}
+    addresses = {service["metadata"]["name"]: service["spec"]["clusterIP"] for service in services}
     hosts = "".join(f"{address} {name}.holdfast.svc.cluster.local\n" for name, address in addresses.items())
     machine.run("cat > /etc/services.hosts; systemctl restart dnsmasq", hosts.encode())
     return addresses

@@ -75,7 +75,9 @@ class World:
                 self.events += page["events"]
                 self._cursor = f"cursor={page['next']}"
             return [
-                one for one in self.events if one["type"] == type_ and data.items() <= one["data"].items()
+                event
+                for event in self.events
+                if event["type"] == type_ and data.items() <= event["data"].items()
             ]
 
         return self._wait(find, f"{type_} {data}")[0]["data"]

@@ -56,7 +56,7 @@ class Shop(CardShop):
         if not self.is_card and "provider" not in data:
             del order["provider"], order["provider_reference"]
         order |= data
-        assert "order.held" in {one.type for one in self.harness.send_orders(order_paid(self.id, order))}
+        assert "order.held" in {event.type for event in self.harness.send_orders(order_paid(self.id, order))}
         return order
 
     def buy(self, data):
@@ -72,7 +72,7 @@ class Shop(CardShop):
         """Send a request, and return the reason of its rejection, if any."""
         emitted = self.harness.send_buyer_requests(an_event(f"/shops/{self.id}", type_, data))
         self.harness.fire_timers("check_refund")
-        return next((one.data["reason"] for one in emitted if one.type.endswith(".rejected")), None)
+        return next((event.data["reason"] for event in emitted if event.type.endswith(".rejected")), None)
 
     def give_back(self, order, type_, data):
         """Send a refund or a resolution, and refund a card payment at the provider."""
@@ -91,5 +91,5 @@ class Shop(CardShop):
         """Return what buyers have paid in the end, what the seller can withdraw, and the shop's balance."""
         balances = self.balances()
         assert balances.keys() <= {"bank_cash", "available", "fees"}, "some money is still on its way"
-        returned = sum(one.amount_minor for one in self.harness.bank.submitted)
+        returned = sum(transfer.amount_minor for transfer in self.harness.bank.submitted)
         return self._paid_minor - returned, self.has(seller), balances.get("fees", 0)

@@ -143,7 +143,9 @@ def test_another_seller_keeps_the_card_payment_only_through_two_operators(shop, 
     first = shop.report_order({"order_id": "o-6", "amount": 8_000, "provider_reference": "pi_6"})
     assert shop.send("order.cancelled", {"order_id": "o-6"}) is None
     stolen = shop.order_data(8_000, provider_reference="pi_6", splits={"thief": 8_000})
-    assert [one.type for one in shop.harness.send_orders(order_paid(shop.id, stolen))] == ["order.rejected"]
+    assert [event.type for event in shop.harness.send_orders(order_paid(shop.id, stolen))] == [
+        "order.rejected"
+    ]
     second = shop.report_order(data)
     shop.report(line("payment", first, line_id="txn_7"), settlement_id="po_1")
     shop.entry(8_000, "PAYOUT po_1")

@@ -92,8 +92,8 @@ class Webshop:
         while True:
             emitted = self.harness.emitted[self._consumed :]
             self._consumed = len(self.harness.emitted)
-            for one in reversed(emitted):
-                envelope = {"id": str(one.event_id), "type": one.type, "data": one.data}
+            for event in reversed(emitted):
+                envelope = {"id": str(event.event_id), "type": event.type, "data": event.data}
                 consumer.handle(self.engine, Event(envelope | {"time": datetime.now(UTC).isoformat()}))
             while outbox.publish_due(self.engine, self):
                 pass
@@ -101,8 +101,8 @@ class Webshop:
             self._published = []
             if not published:
                 return
-            orders = [one for one in published if one.envelope.type == "order.paid"]
-            self.harness.send_buyer_requests(*(one for one in published if one not in orders))
+            orders = [message for message in published if message.envelope.type == "order.paid"]
+            self.harness.send_buyer_requests(*(message for message in published if message not in orders))
             if orders:
                 self.harness.send_orders(*orders)
 
@@ -161,8 +161,10 @@ class Webshop:
         sums = select(entries.seller_id, *map(func.sum, entries["held", "available", "owed"]))
         with self.engine.connect() as db:
             books = {seller: tuple(cents) for seller, *cents in db.execute(sums.group_by(entries.seller_id))}
-        assert books == {one.seller_id: (one.held, one.available, one.owed) for one in true}
-        return {one.seller_id: (one.held, one.available - one.owed) for one in true}
+        assert books == {
+            balance.seller_id: (balance.held, balance.available, balance.owed) for balance in true
+        }
+        return {balance.seller_id: (balance.held, balance.available - balance.owed) for balance in true}
 
     def of(self, order):
         balances = self.balances()

@@ -103,10 +103,10 @@ def runs_of(story):
     deliveries = list(permutations(enumerate(story.webhooks, 1)))
     reports = (False, True) if story.lines else (False,)
     runs = [
-        Run(delivery=one, is_released=is_released, report_is_first=is_first)
-        for one, is_released, is_first in product(deliveries, (False, True), reports)
+        Run(delivery=delivery, is_released=is_released, report_is_first=is_first)
+        for delivery, is_released, is_first in product(deliveries, (False, True), reports)
     ]
-    return runs + [Run(delivery=one, is_burst=True) for one in deliveries if len(one) > 1]
+    return runs + [Run(delivery=delivery, is_burst=True) for delivery in deliveries if len(delivery) > 1]
 
 
 def deliver_webhooks(shop, runs):
@@ -230,7 +230,7 @@ TWO_CASES = {
 @pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
 def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
     steps = [*range(len(story.webhooks)), "release", "report"]
-    runs = [Run(delivery=one) for one in permutations(steps)]
+    runs = [Run(delivery=delivery) for delivery in permutations(steps)]
     shop.holdfast.deposit(deposit := 10_000 * len(runs))
     shop.sell(*runs)
     for turn in range(len(steps)):
@@ -311,7 +311,9 @@ def test_a_refund_counts_although_the_providers_name_is_mistyped(shop):
         assert {row.send_at for row in shop.rows(database.outbox)} == {None}
         shop.sell(early)
     shop.release(early, late)
-    assert [(shop.ships(one), shop.of(one)) for one in (early, late)] == [("", ((6_000, 0), (4_000, 0)))] * 2
+    assert [(shop.ships(order), shop.of(order)) for order in (early, late)] == [
+        ("", ((6_000, 0), (4_000, 0)))
+    ] * 2
 
 
 def test_nothing_ships_until_a_rejected_notice_is_accepted(shop):
@@ -386,7 +388,7 @@ def test_a_reversal_before_the_capture_cancels_the_order(shop):
         Adyen("TECHNICAL_CANCEL", amount=10_000),
         Stripe("payment_intent.canceled", "canceled", 10_000),
     ]
-    early, late = ([Run(delivery=(one,)) for one in webhooks] for _ in range(2))
+    early, late = ([Run(delivery=(webhook,)) for webhook in webhooks] for _ in range(2))
     for run in early:
         shop.deliver(run, *run.delivery)
     shop.check_out(*early, *late)

@@ -75,7 +75,7 @@ def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
         response = http.put(f"/orders/{path}", json=body)
         assert response.status_code == status, response.text
         assert text in response.text, response.text
-    assert [one.type for one in rows(http, database.outbox)] == ["order.paid", "refund.requested"]
+    assert [row.type for row in rows(http, database.outbox)] == ["order.paid", "refund.requested"]
 
 
 def test_refund_of_a_rejected_order_is_refused(http):

@@ -143,4 +143,4 @@ def test_two_first_webhooks_of_a_case_are_both_stored(engine):
     reports = (partial(commit, engine, cards.report, notice) for notice in notices)
     while_paused(engine, "examples.webshop.cards.send_once", *reports)
     with engine.connect() as db:
-        assert sorted(one.data["outcome"] for one in db.execute(database.outbox.select())) == ["open", "won"]
+        assert sorted(row.data["outcome"] for row in db.execute(database.outbox.select())) == ["open", "won"]

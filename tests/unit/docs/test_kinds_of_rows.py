@@ -57,7 +57,7 @@ def _names(module: str) -> dict[str, ast.stmt | str]:
     names: dict[str, ast.stmt | str] = {}
     for node in ast.parse(path.read_text(encoding="utf-8")).body if path.exists() else ():
         if isinstance(node, ast.ImportFrom):
-            names |= {one.asname or one.name: f"{node.module}.{one.name}" for one in node.names}
+            names |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
         else:
             target = getattr(node, "target", None) or getattr(node, "targets", [None])[0]
             names[getattr(node, "name", None) or getattr(target, "id", f"line {node.lineno}")] = node
@@ -80,12 +80,12 @@ def _reached(process: str) -> list[ast.stmt]:
         if isinstance(node, str):
             left.append(node)
         elif node is not None:
-            for one in ast.walk(node):
-                if isinstance(one, ast.Name):
-                    left.append(f"{module}.{one.id}")
-                elif isinstance(one, ast.Attribute) and isinstance(one.value, ast.Name):
-                    imported = names.get(one.value.id)
-                    left += [f"{imported}.{one.attr}"] if isinstance(imported, str) else []
+            for child in ast.walk(node):
+                if isinstance(child, ast.Name):
+                    left.append(f"{module}.{child.id}")
+                elif isinstance(child, ast.Attribute) and isinstance(child.value, ast.Name):
+                    imported = names.get(child.value.id)
+                    left += [f"{imported}.{child.attr}"] if isinstance(imported, str) else []
     return [node for node in found.values() if isinstance(node, ast.stmt)]
 
 

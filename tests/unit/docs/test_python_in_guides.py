@@ -28,7 +28,11 @@ def test_snippets_pass_mypy(tmp_path):
     # A page continues the program of the guide's first page, unless it is listed here.
     continues = {"integrate": [], "test": [], "scheduled-payouts": [readme]}
     for page in filter(python_blocks, [*_GUIDES.glob("*.md"), CHECKOUT / "docs/reference/card-webhooks.md"]):
-        blocks = [block for one in (*continues.get(page.stem, [first]), page) for block in python_blocks(one)]
+        blocks = [
+            block
+            for source_page in (*continues.get(page.stem, [first]), page)
+            for block in python_blocks(source_page)
+        ]
         (tmp_path / f"page_{page.stem.replace('-', '_')}.py").write_text("".join(blocks))
     # Without the client's dependencies, which take many times as long to check.
     shutil.copytree(CHECKOUT / "clients/python/src/holdfast_client", tmp_path / "holdfast_client")

@@ -64,9 +64,9 @@ def test_the_copy_button_copies_commands_and_not_what_they_print(site: Path) -> 
         (site / name).read_text("utf-8")
         for name in ("start/quick-start.html", "shops/connect-with-http.html")
     )
-    copied = [unescape(one) for one in re.findall(r'data-copy="([^"]*)"', pages)]
+    copied = [unescape(attribute) for attribute in re.findall(r'data-copy="([^"]*)"', pages)]
     assert {"HOLDFAST_PROTECTION_DAY_SECONDS=3 make up", "python examples/first_payout.py"} <= set(copied)
-    curl = next(one for one in copied if "/v1/order.paid" in one)
+    curl = next(command for command in copied if "/v1/order.paid" in command)
     assert "buyer_id" in curl, "a command goes on behind a backslash"
 
 

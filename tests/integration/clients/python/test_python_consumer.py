@@ -265,7 +265,11 @@ def test_hanging_handler_is_logged_while_it_hangs(queue, monkeypatch, caplog):
     monkeypatch.setattr("holdfast_client.watchdog._WARNING_SECONDS", 0.05)
 
     def levels():
-        return {one.levelname for one in caplog.records if "order.funded e-1 has taken" in one.getMessage()}
+        return {
+            record.levelname
+            for record in caplog.records
+            if "order.funded e-1 has taken" in record.getMessage()
+        }
 
     released = threading.Event()
     queue.put("e-1")
@@ -289,7 +293,9 @@ def test_publisher_that_the_broker_dropped_as_idle_reconnects_and_closes_quietly
         wait_until(lambda: len(hang_ups.poll(0)) == 2, what="the broker drops both")
         sending.publish("order.cancelled", {"order_id": "o-2"})
     logging.getLogger("pika.adapters.blocking_connection").error("the shop's own")
-    assert [one.getMessage() for one in caplog.records if one.levelno > logging.INFO] == ["the shop's own"]
+    assert [record.getMessage() for record in caplog.records if record.levelno > logging.INFO] == [
+        "the shop's own"
+    ]
     with queue.channel() as channel:
         assert channel.queue_declare("orders", passive=True).method.message_count == 3
 
@@ -302,9 +308,9 @@ def test_publisher_logs_exactly_the_ids_that_holdfast_cannot_answer_and_still_se
             publisher.publish(model.TYPE, {model.SUBJECT: id_, "bank_reference": "R"}, event_id="e-1")
             *_, body = channel.basic_get("orders", auto_ack=True)
             is_quarantined = validate_data(model.TYPE, json.loads(body)["data"]).subject_id is None
-            errors = [one.getMessage() for one in caplog.records if one.levelno == logging.ERROR]
+            errors = [record.getMessage() for record in caplog.records if record.levelno == logging.ERROR]
             assert len(errors) == is_quarantined, (model.TYPE, id_)
-            assert all("e-1" in one and f"{model.SUBJECT} must have 1 to 64" in one for one in errors)
+            assert all("e-1" in error and f"{model.SUBJECT} must have 1 to 64" in error for error in errors)
 
 
 def test_outage_is_logged_and_an_interrupted_batch_continues(queue, cable, caplog):
@@ -442,7 +448,7 @@ def test_client_warns_once_when_the_queue_has_a_consumer(queue, shop_login, capl
         queue.wait_for_consumers(1)
         for _ in range(2):
             list(client.events(idle_seconds=0))
-    [warning] = [one for one in recwarn if one.category is RuntimeWarning]
+    [warning] = [warning for warning in recwarn if warning.category is RuntimeWarning]
     assert "events.acme has a consumer" in str(warning.message)
     assert warning.filename == __file__
     assert caplog.text.count("has a consumer") == 1

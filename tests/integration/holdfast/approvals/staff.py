@@ -53,7 +53,7 @@ class Staff:
         ):
             patch.setenv("HOLDFAST_DATABASE_URL", who.url)
             patch.setattr("sys.stdin", stream(stdin))
-            exit_code = (cli.main if audited else main)([str(one) for one in arguments])
+            exit_code = (cli.main if audited else main)([str(argument) for argument in arguments])
         return Ran(exit_code, out.getvalue(), err.getvalue())
 
     def run_printed(self, who, line, **options):

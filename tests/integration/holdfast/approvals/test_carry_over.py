@@ -72,23 +72,23 @@ def test_an_approval_from_before_logins_becomes_a_proposal_if_its_author_is_an_o
     assert staff.run(owner, "migrate", "--finalize").exit_code == 0
     migrate(staff)
     carried = [
-        one
-        for one in staff.run(staff.ben, "proposal", "list", "--json").json
-        if one["content"]["shop"] in shops
+        proposal
+        for proposal in staff.run(staff.ben, "proposal", "list", "--json").json
+        if proposal["content"]["shop"] in shops
     ]
-    assert sorted((one["command"], shops[one["content"]["shop"]]) for one in carried) == sorted(
-        (name, "Ada") for name in NAMES
-    )
-    for one in carried:
-        assert "Current facts" in staff.browser(staff.ben).read(f"/proposal?id={one['proposal']}")
-        assert "your own" in staff.run(staff.ada, "proposal", "approve", one["proposal"]).err
-        ran = staff.run(staff.ben, "proposal", "approve", one["proposal"])
+    assert sorted(
+        (proposal["command"], shops[proposal["content"]["shop"]]) for proposal in carried
+    ) == sorted((name, "Ada") for name in NAMES)
+    for proposal in carried:
+        assert "Current facts" in staff.browser(staff.ben).read(f"/proposal?id={proposal['proposal']}")
+        assert "your own" in staff.run(staff.ada, "proposal", "approve", proposal["proposal"]).err
+        ran = staff.run(staff.ben, "proposal", "approve", proposal["proposal"])
         assert ran.exit_code == 0, ran.err
     assert staff.unapproved() == set()
     with harness.engine.connect() as connection:
-        assert [find_violations(connection, f"proposals/{one['proposal']}") for one in carried] == [[]] * len(
-            NAMES
-        )
+        assert [find_violations(connection, f"proposals/{proposal['proposal']}") for proposal in carried] == [
+            []
+        ] * len(NAMES)
 
 
 @pytest.mark.parametrize(("checker", "is_reported"), [("ben", False), ("ada", True)])

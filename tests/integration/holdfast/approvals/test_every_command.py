@@ -171,8 +171,8 @@ def assert_audited(staff, numbers, action):
             staff.ben.login,
         )
         actions = harness.execute("SELECT * FROM operator_actions WHERE proposal_id = :id", id=number)
-        logged.append({f"action {one.action_id}" for one in actions if one.action == action})
-        assert logged[-1], f"the audit lists {action}, not one of {[one.action for one in actions]}"
+        logged.append({f"action {record.action_id}" for record in actions if record.action == action})
+        assert logged[-1], f"the audit lists {action}, not one of {[record.action for record in actions]}"
     harness.execute("UPDATE proposals SET decided_login = NULL WHERE proposal_id = :id", id=numbers[0])
     findings = staff.unapproved()
     assert logged[0] <= findings

@@ -60,11 +60,14 @@ def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(
     assert f"goes {sellers['goes']} Frozen 70.00 CNY" in page
     assert f"early {sellers['early']} Frozen 40.00 CNY" in page
     history = ben.read("/approvals?state=decided").partition(f"#{number} ")[2].partition(" ago")[0]
-    printed = [staff.run(staff.ben, "proposal", *one).out for one in (("show", number), ("list", "--all"))]
+    printed = [
+        staff.run(staff.ben, "proposal", *arguments).out
+        for arguments in (("show", number), ("list", "--all"))
+    ]
     for shown in (history, *printed):
         assert "60.00 CNY" in shown
         assert "130.00" not in shown
-    assert {one["withdrawal"]: (one["status"], one["reasons"]) for one in whole_list(ben, number)} == {
+    assert {row["withdrawal"]: (row["status"], row["reasons"]) for row in whole_list(ben, number)} == {
         "stays": ("approved", ""),
         "goes": ("left_out", "frozen"),
         "early": ("left_out", "frozen"),
@@ -85,7 +88,7 @@ def test_a_batch_that_approves_nothing_is_not_reported_as_done(staff):
         assert "Done" not in shown
         assert all(fact in shown for fact in (sellers["only"], "frozen"))
     assert "Approved 0.00 CNY of the proposed 60.00 CNY" in in_view(approved)
-    assert [one["status"] for one in whole_list(ben, number)] == ["left_out"]
+    assert [row["status"] for row in whole_list(ben, number)] == ["left_out"]
     history = ben.read("/approvals?state=decided").partition(f"#{number} ")[2].partition(" #")[0]
     assert "Nothing changed" in history
     assert "60.00" not in history
@@ -124,14 +127,14 @@ def test_a_batchs_download_has_every_withdrawal_with_its_enrolment_and_masked_ac
         staff, **{f"w-{number}": 2_000 + number for number in range(11)}, **{"=1+1": 1_500}
     )
     rows = whole_list(staff.browser(staff.sam), propose_batch(world))
-    assert {one["withdrawal"]: (one["seller"], one["amount"]) for one in rows} == {
+    assert {row["withdrawal"]: (row["seller"], row["amount"]) for row in rows} == {
         **{f"w-{number}": (sellers[f"w-{number}"], f"20.{number:02}") for number in range(11)},
         "'=1+1": (sellers["=1+1"], "15.00"),
     }
-    assert {(one["status"], one["currency"], one["account"]) for one in rows} == {
+    assert {(row["status"], row["currency"], row["account"]) for row in rows} == {
         ("proposed", "CNY", "DE89…3000")
     }
-    assert all(one["enrolled_at"] and one["account_added_at"] for one in rows)
+    assert all(row["enrolled_at"] and row["account_added_at"] for row in rows)
 
 
 def test_a_carry_overs_download_has_every_seller_as_enrolled_by_now(staff):
@@ -145,10 +148,10 @@ def test_a_carry_overs_download_has_every_seller_as_enrolled_by_now(staff):
     staff.harness.send_seller_requests(World(staff, "").platform.enrols("old-17"))
 
     rows = whole_list(ben, number)
-    assert [(one["seller"], one["amount"]) for one in rows] == [
+    assert [(row["seller"], row["amount"]) for row in rows] == [
         (seller.replace("@", "'@"), "5.00") for seller in sellers
     ]
-    [enrolled] = [one for one in rows if one["enrolled_at"] or one["accounts"]]
+    [enrolled] = [row for row in rows if row["enrolled_at"] or row["accounts"]]
     assert (enrolled["seller"], enrolled["accounts"]) == ("old-18", "DE89…3000")
     assert is_recent(enrolled["enrolled_at"])
     assert is_recent(enrolled["account_added_at"])
@@ -184,7 +187,7 @@ def test_all_actions_of_a_shop_and_of_a_seller_include_those_logged_under_other_
 
     of_shop = ben.read(follow(ben, f"/shop?id={world.shop}", "All actions"))
     wanted = ("Balances carried over", "Provider added", "11.00 CNY", "12.00 CNY")
-    assert [one for one in wanted if one not in of_shop] == []
+    assert [phrase for phrase in wanted if phrase not in of_shop] == []
     assert "14.00 CNY" not in of_shop
     assert "Balances carried over" in ben.read(f"/shop?id={world.shop}")
     assert "3.00 CNY" in ben.read(follow(ben, f"/seller?shop={world.shop}&id={seller}", "All actions"))

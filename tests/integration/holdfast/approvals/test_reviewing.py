@@ -32,7 +32,7 @@ def test_a_withdrawn_approval_is_no_longer_shown(staff):
     def shown():
         [listed] = staff.run(staff.ben, "withdrawal", "list", "--shop", world.shop, "--json").json
         trace = staff.run(staff.ben, "trace", "--shop", world.shop, "--withdrawal", "w-1", "--json").json
-        return listed["proposed_by"], [one["proposed_by"] for one in trace["withdrawal_reviews"]]
+        return listed["proposed_by"], [review["proposed_by"] for review in trace["withdrawal_reviews"]]
 
     assert shown() == ("ada", ["ada"])
     staff.run(staff.ada, "proposal", "reject", number)

@@ -63,7 +63,7 @@ def test_it_pays_only_on_two_standing_approvals(staff, name, steps):  # noqa: C9
         if act in commands:
             ran = staff.run(people[who], *commands[act], *WHY)
             assert "constraint" not in ran.err
-            opened = [int(one) for one in re.findall(r"proposal approve (\d+)", ran.out)]
+            opened = [int(number) for number in re.findall(r"proposal approve (\d+)", ran.out)]
             numbers += opened
             if act != "object":
                 standing |= dict.fromkeys(opened, who)
@@ -80,7 +80,7 @@ def test_it_pays_only_on_two_standing_approvals(staff, name, steps):  # noqa: C9
             standing.pop(number, None)
         elif act == "remove":
             staff.run(staff.ada, "operator", "remove", people["eve"].name)
-            standing = {one: author for one, author in standing.items() if author != "eve"}
+            standing = {number: author for number, author in standing.items() if author != "eve"}
         harness.relay()
         harness.fire_timers("resume_withdrawal")
         if paid := harness.value(count_paid, shop=world.shop):

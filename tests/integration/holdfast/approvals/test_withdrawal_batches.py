@@ -20,7 +20,7 @@ def test_the_list_shrinks_and_never_grows(staff):
     assert accepted(world) == {"stays"}
     assert outcome["amount"] == 6_000
     assert staff.unapproved() == set()
-    assert {one["withdrawal"]: one["reasons"] for one in outcome["left_out"]} == {
+    assert {row["withdrawal"]: row["reasons"] for row in outcome["left_out"]} == {
         "freezes": ["frozen"],
         "thaws": ["frozen"],
         "ends": ["no_longer_in_review"],
@@ -41,7 +41,7 @@ def test_the_console_proposes_it_and_the_approver_sees_what_to_check(staff):
     printed = staff.run(staff.ben, "proposal", "show", number).out
     assert all(fact in page for fact in ("Withdrawals 2", "Amount 80.00 CNY"))
     assert all(fact in printed for fact in ("withdrawals=2", "amount=80.00 CNY"))
-    for shown in (" ".join(one.replace(":", "").split()) for one in (page, printed)):
+    for shown in (" ".join(text.replace(":", "").split()) for text in (page, printed)):
         assert f"Largest withdrawals large 60.00 CNY to seller {sellers['large']} small 20.00" in shown
         assert f"these sellers share an account number {', '.join(sorted(sellers.values()))}" in shown
         assert f"out 40.00 CNY to seller {sellers['out']}; frozen" in shown

@@ -32,7 +32,9 @@ class Shop(World):
         set_limits(self.harness, self.shop, scope="shop", per_day=25_000)
 
     def send(self, event):
-        assert "seller.rejected" not in {one.type for one in self.harness.send_seller_requests(event)}
+        assert "seller.rejected" not in {
+            outgoing.type for outgoing in self.harness.send_seller_requests(event)
+        }
         return event.envelope.id
 
     def enrol(self, seller, account=None):
@@ -65,7 +67,7 @@ class Shop(World):
 
     def left_out(self, number):
         outcome = self.run("ben", "proposal", "approve", number, "--json").json
-        return {one["seller"]: one["reasons"] for one in outcome["left_out"]}
+        return {row["seller"]: row["reasons"] for row in outcome["left_out"]}
 
     def reset(self, seller):
         event = self.send(self.platform.requests_reset(seller))
@@ -140,7 +142,7 @@ def test_on_a_terminal_nobody_approves_before_seeing_the_warnings(shop):
     number = shop.propose("ann")
     declined.append(shop.approve("ben", "ann", stream=Terminal))
     declined.append(shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="n\n"))
-    assert [(one.exit_code, "not paid before the" in one.err) for one in declined] == [(1, True)] * 3
+    assert [(run.exit_code, "not paid before the" in run.err) for run in declined] == [(1, True)] * 3
     assert shop.cleared() == set()
     shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="y\n")
     assert shop.cleared() == {"ann"}
@@ -162,7 +164,11 @@ def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
     a_thief_uses_a_reset(shop)
     proposed = shop.approve("ada", "ann", "--json", stream=Terminal)
     assert "password_reset" in str(proposed.json["warnings"])
-    [waiting] = [one for one in shop.run("ben", "proposal", "list", "--json").json if shop.shop in str(one)]
+    [waiting] = [
+        proposal
+        for proposal in shop.run("ben", "proposal", "list", "--json").json
+        if shop.shop in str(proposal)
+    ]
     approved = shop.run("ben", "proposal", "approve", waiting["proposal"], "--json", stream=Terminal)
     assert proposed.err == ""
     assert approved.err == ""
@@ -213,8 +219,8 @@ def test_a_batch_names_every_reset_even_after_an_approval_that_came_too_early(sh
     shown = [ben.read(f"/proposal?id={number}"), shop.run("ben", "proposal", "show", number).out]
     rows = download(ben, f"/proposal/list.csv?id={number}")
     shown.append(shop.run("ben", "proposal", "approve", number).out)
-    assert [[one in text for one in warnings] for text in shown] == [[True, True]] * 3
-    assert [one["warnings"].partition(" ")[0] for one in rows] == ["password_reset"] * 2
+    assert [[warning in text for warning in warnings] for text in shown] == [[True, True]] * 3
+    assert [row["warnings"].partition(" ")[0] for row in rows] == ["password_reset"] * 2
     assert shop.cleared() == {"ann", "bob"}
 
 
@@ -327,7 +333,7 @@ def test_the_runbook_for_a_stolen_shop_key_keeps_the_money_from_the_thief(shop, 
     for step in (pause, revoke.replace("KEY_ID", shop.add_a_key())):
         assert staff.run_printed(staff.sam, step).exit_code == 0
     listed = staff.run_printed(staff.sam, listing.replace("2027-01-15", theft) + " --json").json
-    assert [(one["seller"], one["removed_at"] is None) for one in listed] == [
+    assert [(account["seller"], account["removed_at"] is None) for account in listed] == [
         ("bob", True),
         ("eve", True),
         ("fay", False),

@@ -113,7 +113,9 @@ def init_request(tmp_path, database_url, broker_url, test_servers):
 
 
 def test_init_goes_on_while_a_newer_schema_admits_it(init_request, rolled_back, owner):
-    [step] = [one for one in Installation(init_request).plan(pytest.fail) if "the schema" in one.description]
+    [step] = [
+        step for step in Installation(init_request).plan(pytest.fail) if "the schema" in step.description
+    ]
     assert f"unchanged: revision {NEWER}" in step.description
     step.run()
     assert rolled_back()

@@ -32,7 +32,7 @@ def test_trace_shows_what_was_released_and_outbox_rows_only_if_asked(set_up, har
     assert line_with("released to s-1", printed).endswith(" 78.00 CNY after a fee of 2.00 CNY")
     assert "outbox" not in printed
     assert "published hold_funds" in set_up(*trace, "--outbox").out
-    assert any(one["what"].startswith("published") for one in set_up(*trace, "--json").json["timeline"])
+    assert any(entry["what"].startswith("published") for entry in set_up(*trace, "--json").json["timeline"])
 
 
 def test_an_id_that_looks_like_markup_is_printed_as_it_is(set_up, harness):

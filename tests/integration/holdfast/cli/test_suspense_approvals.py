@@ -39,7 +39,7 @@ def test_commands_with_limits_lists_flags_and_bank_queries_are_approved(bank, ho
         harness.send_bank_events(*map(bank_credited, credits_))
         return (
             "sim",
-            *(one["statement_line"] for one in credits_),
+            *(credit["statement_line"] for credit in credits_),
             "--shop",
             shop,
             "--order",

@@ -110,10 +110,10 @@ def _orders_and_statement(harness, day):
     mistyped = an_order("o-2000", {"s-2": 18_450})
     unpaid = an_order("o-2001", {"s-4": 18_450})
     harness.send_orders(
-        *(order_paid(SHOP, one, event_id=f"e-{one['order_id']}") for one in (*orders, mistyped, unpaid))
+        *(order_paid(SHOP, order, event_id=f"e-{order['order_id']}") for order in (*orders, mistyped, unpaid))
     )
     on_statement = {"account": ACCOUNT, "statement_id": "st-1", "booked_at": f"{day}T12:00:00Z"}
-    credits_ = [credit_data(one, statement_line=f"L-{n}", **on_statement) for n, one in enumerate(orders)]
+    credits_ = [credit_data(order, statement_line=f"L-{n}", **on_statement) for n, order in enumerate(orders)]
     credits_ += [
         credit_data(mistyped, statement_line="L-900", bank_reference="LANTREN-2000", **on_statement),
         credit_data(
@@ -127,7 +127,7 @@ def _orders_and_statement(harness, day):
     ]
     harness.send_bank_events(*map(bank_credited, credits_))
     closed = statement_data(
-        ACCOUNT, day, 0, *(one["amount"] for one in credits_), currency="EUR", statement_id="st-1"
+        ACCOUNT, day, 0, *(credit["amount"] for credit in credits_), currency="EUR", statement_id="st-1"
     )
     harness.send_bank_events(statement_closed(closed))
     with harness.engine.begin() as connection:

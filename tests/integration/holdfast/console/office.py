@@ -164,7 +164,9 @@ def open_office(database_url, broker_url="amqp://unused@unused.invalid/") -> Ite
         leaving.callback(office.harness.close)
         office.ada = office.a_login("ada")
         office.ben = office.a_login("ben")
-        register_operators(database_url, [(one.name, one.url) for one in (office.ada, office.ben)])
+        register_operators(
+            database_url, [(operator.name, operator.url) for operator in (office.ada, office.ben)]
+        )
         office.sam = office.a_login("sam", roles=["support"])
         stopping = threading.Event()
         approvals = threading.Thread(target=execute_all, args=(engine, settings, stopping))

@@ -255,7 +255,7 @@ def test_sessions_are_limited_in_number(office, stranger, monkeypatch):
             leaving.enter_context(office.logged_in(office.ada, stranger.base_url))
             for _ in range(sessions.MAX_SESSIONS_PER_LOGIN + 1)
         ]
-        assert [is_logged_in(one) for one in browsers] == [False, True, True, True]
+        assert [is_logged_in(browser) for browser in browsers] == [False, True, True, True]
         status, text = refusal(stranger, office.ben.login, office.ben.password)
         assert status == 503
         assert "Too many operators" in text

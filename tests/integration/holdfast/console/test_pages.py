@@ -244,7 +244,7 @@ def test_lists_are_paged_by_key(office, ada, monkeypatch):
     def listed(path, label, pattern):
         pages = [*following(ada, path, label)]
         assert len(pages) > 1, path
-        found = [one for page in pages for one in re.findall(pattern, page)]
+        found = [match for page in pages for match in re.findall(pattern, page)]
         assert len(found) == len(set(found)), path
         return len(found)
 
@@ -387,7 +387,7 @@ def test_money_released_before_its_credit_is_still_owed(office):
     harness.send_bank_events(bank_credited(credit_data(paid)))
     with harness.engine.connect() as connection:
         totals = read_totals(connection, read_incoming_parts(connection))
-    [nok] = [one for one in totals if one.currency == "NOK"]
+    [nok] = [total for total in totals if total.currency == "NOK"]
     assert (nok.incoming, nok.owed_to_sellers, nok.unfunded) == (51_000, 8_000, 50_000)
 
 

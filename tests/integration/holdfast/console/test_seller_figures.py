@@ -42,7 +42,7 @@ def test_a_label_has_one_figure_on_all_pages(office, ada, shop):
     proposal = ada.run(form, office.ada.password, amount="5000.00", currency="EUR", why="fraud").url
     assert ("Available now", "90.00") in figures(ada, proposal)
     for path in (f"/seller?shop={shop.id}&id=s-1", f"/sellers?shop={shop.id}", proposal):
-        assert {one for one in figures(ada, path) if one[0] in expected} == expected.items(), path
+        assert {figure for figure in figures(ada, path) if figure[0] in expected} == expected.items(), path
     of_shop = figures(ada, f"/shop?id={shop.id}")
     assert {("Available", "90.00"), ("Held plus unpaid", "30.00")} <= of_shop
     [row] = download(ada, f"/sellers.csv?shop={shop.id}")
@@ -64,7 +64,9 @@ def test_each_row_of_the_list_has_its_own_unpaid_orders(ada, shop):
 
 
 def test_a_due_hold_says_that_it_waits_for_a_pause(ada, shop):
-    due, later, unpaid = (one["order_id"] for one in (paid_order(shop, 1), paid_order(shop, 2), shop.order()))
+    due, later, unpaid = (
+        order["order_id"] for order in (paid_order(shop, 1), paid_order(shop, 2), shop.order())
+    )
     ada.run(f"/actions/releases-pause?shop={shop.id}", shop=shop.id, why="its site is down")
     for order in (due, unpaid):
         shop.harness.pass_protection(shop.id, order)

@@ -43,7 +43,9 @@ def test_the_missing_deposit_is_exactly_what_funds_every_order(  # noqa: PLR0917
     if paid_in:
         shop.deposit(paid_in)
     orders = [shop.order() for _ in range(3)]
-    shop.settle(*(line("payment", order, fee=200) for order in orders), *(line(**one) for one in others))
+    shop.settle(
+        *(line("payment", order, fee=200) for order in orders), *(line(**fields) for fields in others)
+    )
     assert f"{shop.id} lacks {expected / 100:.2f} {currency}" in ada.read("/")
     shop.deposit(expected - 1)
     assert missing_deposit(shop) == 1
@@ -165,7 +167,7 @@ def test_an_expiring_key_is_listed_unless_others_take_over_in_time(office, key, 
     plain = {"kind": "shop", "sender": "acme", "scopes": ["orders", "sellers"], "since": -100, "until": None}
     plain |= {"bearer": False, "revoked": False}
     with office.harness.engine.connect() as connection:
-        key_id, *_ = [connection.scalar(add, plain | one) for one in (key, *others)]
+        key_id, *_ = [connection.scalar(add, plain | overrides) for overrides in (key, *others)]
         connection.execute(sql(f"SET LOCAL ROLE {role_name('viewer')}"))
         cases = find_cases(connection, TaskKind.EXPIRING_KEYS, Overdue(1, 1), None).items
     assert any(key_id in case["detail"] for case in cases) == is_listed
@@ -201,7 +203,7 @@ def test_every_quoted_order_is_listed_whatever_its_state_and_however_it_is_writt
     harness.send_bank_events(bank_credited(credit_data(orders[1])))
     text = "LANTERN-400,LANTERN-401;lantern-402/LANTERN - 403 SVWZ+LANTERN-404LANTERN-405 (LANTERN-406)"
     a_credit(harness, "L-940", 650, "LANTERN-407", text=text)
-    assert [one.order for one in entry(office, "L-940").quoted] == [f"o-40{n}" for n in (7, *range(7))]
+    assert [quote.order for quote in entry(office, "L-940").quoted] == [f"o-40{n}" for n in (7, *range(7))]
     shown = ada.read("/suspense?id=L-940")
     assert "Quoted as LANTERN-400, but already paid or cancelled" in shown
     assert "The credit is 0.50 EUR short of them all" in shown

@@ -63,7 +63,7 @@ def read(browser, what, shop, id_):
         )[1]
         == badge
     )
-    [row] = (one for one in download(browser, f"/{what}s.csv?shop={shop}") if one[f"{what}_id"] == id_)
+    [row] = (row for row in download(browser, f"/{what}s.csv?shop={shop}") if row[f"{what}_id"] == id_)
     assert row in download(browser, f"/{what}s.csv?shop={shop}&state={row['state']}")
     headline, _, rest = text_of(response).partition(f"{id_} {badge} ")[2].partition(" Timeline ")
     return (

@@ -75,7 +75,9 @@ class Machine:
 
     def run(self, command, *, types=(), exit_code=0):
         process = self.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-        printed, errors = process.communicate("".join(f"{one}\n{one}\n" for one in types), timeout=200)
+        printed, errors = process.communicate(
+            "".join(f"{password}\n{password}\n" for password in types), timeout=200
+        )
         assert process.returncode == exit_code, printed + errors
         return printed
 

@@ -5,12 +5,12 @@ import yaml
 
 def combine(folder, deploy_folders):
     """Write the shared configurations into `folder`, and return it."""
-    sources = [one / "monitoring" for one in deploy_folders]
-    prometheus, *others = (yaml.safe_load((one / "prometheus-host.yml").read_text()) for one in sources)
-    prometheus["rule_files"] = [str(one / "alerts" / "*.yaml") for one in sources]
+    sources = [folder / "monitoring" for folder in deploy_folders]
+    prometheus, *others = (yaml.safe_load((source / "prometheus-host.yml").read_text()) for source in sources)
+    prometheus["rule_files"] = [str(source / "alerts" / "*.yaml") for source in sources]
     prometheus["scrape_configs"] += [job for other in others for job in other["scrape_configs"]]
     (folder / "prometheus-host.yml").write_text(yaml.safe_dump(prometheus))
-    alertmanager, *others = (yaml.safe_load((one / "alertmanager.yml").read_text()) for one in sources)
+    alertmanager, *others = (yaml.safe_load((source / "alertmanager.yml").read_text()) for source in sources)
     for other in others:
         alertmanager["route"]["routes"].insert(0, other["route"]["routes"][0])
         alertmanager["receivers"].append(other["receivers"][-1])
@@ -22,4 +22,4 @@ def firing(prometheus, **labels):
     """Return the installation and the name of each firing alert that has these labels."""
     matchers = "".join(f', {name}="{value}"' for name, value in labels.items())
     found = prometheus.query(f'ALERTS{{alertstate="firing"{matchers}}}')
-    return {(one.get("installation"), one["alertname"]) for one, _ in found}
+    return {(labels.get("installation"), labels["alertname"]) for labels, _ in found}

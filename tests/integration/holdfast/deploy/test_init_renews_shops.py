@@ -38,7 +38,9 @@ def test_the_old_password_publishes_the_new_types(site):
         return {name for name in current_types() if not tries(url, writes("holdfast.inbound", name))}
 
     def restore_the_user():
-        site.on_broker(next(one for one in commands_of("lost-broker.md") if "import_definitions" in one))
+        site.on_broker(
+            next(command for command in commands_of("lost-broker.md") if "import_definitions" in command)
+        )
         wait_until(lambda: "shop.acme" in str(site.servers.api("GET", "topic-permissions")), what="the user")
         assert refused() == current_types() - OLD_TYPES != set()
 
@@ -57,7 +59,7 @@ def test_the_old_password_publishes_the_new_types(site):
     site.servers.api("DELETE", "users/shop.acme")
     assert "shop.acme" not in site.run(init)
     restore_the_user()
-    site.run([one for one in commands_of("lost-broker.md") if "holdfast init" in one][1])
+    site.run([command for command in commands_of("lost-broker.md") if "holdfast init" in command][1])
     assert refused() == set()
 
     site.servers.rabbitmq.load(user_definitions([user_with("acme", [])], "holdfast", {"shop.acme": PASSWORD}))

@@ -124,7 +124,9 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
 def bank_commands(printed):
     """Return the page's commands, of which `init` has printed the first two."""
     key = re.search(r"--ed25519 (\S+)", printed)[1]
-    _log_in, *commands = (one.replace('"$BANK_PUBLIC_KEY"', key) for one in commands_under("Add the bank"))
+    _log_in, *commands = (
+        command.replace('"$BANK_PUBLIC_KEY"', key) for command in commands_under("Add the bank")
+    )
     assert re.findall(r"holdfast bank .+", printed) == commands[:2]
     return commands
 
@@ -165,7 +167,7 @@ def check_as_an_operator(machine):
     shell = f"{log_in}; {load}"
     report = json.loads(machine.run(f"{shell}; {doctor} --json"))
     assert not_checked(report) == {"bank", "encryption"}
-    assert {"workers", "topology", "broker alarms", "shops"} <= {one["name"] for one in report["checks"]}
+    assert {"workers", "topology", "broker alarms", "shops"} <= {check["name"] for check in report["checks"]}
     servers = machine.servers
     servers.api("PUT", f"permissions/holdfast/{USER}", dict.fromkeys(("configure", "write", "read"), ".*"))
     servers.api("PUT", "exchanges/holdfast/stray", {"type": "fanout"})
@@ -332,7 +334,7 @@ class TestEmptyServers:
         assert "warning" not in printed, printed
         psycopg.connect(servers.database_url("ben")).close()
         written = yaml.safe_load_all((tmp_path / "secrets.yaml").read_text())
-        [shared] = [one for one in written if one["metadata"]["name"] == "holdfast-schema"]
+        [shared] = [secret for secret in written if secret["metadata"]["name"] == "holdfast-schema"]
         assert shared["data"] == {"HOLDFAST_BROKER_STREAMS": "false"}
         assert shared["metadata"]["namespace"] == "holdfast"
         assert read_file(tmp_path / "settings.env")["HOLDFAST_BROKER_STREAMS"] == "false"
@@ -458,7 +460,7 @@ class TestManagedServers:
         assert "Verbindung abgelehnt" in init(folder)[1]
 
         monkeypatch.setenv("HOLDFAST_BROKER_URL", read_file(folder / "set-up.env")["HOLDFAST_BROKER_URL"])
-        assert [(one.name, one.level) for one in check_topology()] == [
+        assert [(finding.name, finding.level) for finding in check_topology()] == [
             ("topology", "ok"),
             ("message size", "warning"),
         ]
@@ -572,7 +574,7 @@ class TestInterruptedInstallation:
             {"holdfast-query"},
         ]
         written = yaml.safe_load_all((folder / "secrets.yaml").read_text())
-        assert {one["metadata"]["namespace"] for one in written} == {"holdfast-staging"}
+        assert {secret["metadata"]["namespace"] for secret in written} == {"holdfast-staging"}
         exit_code, printed = init(folder, "--dry-run", "--json")
         manifests, *checks = json.loads(printed)["steps"]
         assert manifests == f"write {folder}/secrets.yaml"

@@ -66,12 +66,15 @@ class Server(Member):
 
     def examine(self):
         with database_engine(self.url_as("operator")) as engine, engine.connect() as connection:
-            return {one.name: one for one in merge_by_name(check_backups(connection, None))}
+            return {finding.name: finding for finding in merge_by_name(check_backups(connection, None))}
 
     def examine_later(self):
         """Return the results for backups once the hour after the server's start is over."""
         with database_engine(self.url_as("operator")) as engine, engine.connect() as connection:
-            return [diagnose_backup(one, has_just_started=False) for one in find_expected_backups(connection)]
+            return [
+                diagnose_backup(backup, has_just_started=False)
+                for backup in find_expected_backups(connection)
+            ]
 
 
 @pytest.fixture(scope="module")
@@ -164,7 +167,7 @@ def test_a_refused_wal_function_costs_only_the_backlog(server):
 def test_a_backup_is_missing_then_recent_then_overdue_then_no_longer_expected(server):
     server.configure(holdfast__database_backup_hours=26, holdfast__files_backup_hours=0.5)
     assert server.examine()["backups"].level == "warning", "the server has only just started"
-    assert [(one.level, one.detail) for one in server.examine_later()] == [
+    assert [(finding.level, finding.detail) for finding in server.examine_later()] == [
         ("error", "database: none was ever recorded"),
         ("error", "files: none was ever recorded"),
     ]
@@ -177,7 +180,7 @@ def test_a_backup_is_missing_then_recent_then_overdue_then_no_longer_expected(se
         server.record_backup(kind)
     assert server.examine()["backups"].level == "ok"
     server.run(f"UPDATE {read_schema()}.sweep_marks SET settled_until = now() - interval '2 hours'")
-    assert [(one.level, one.detail) for one in server.examine_later()] == [
+    assert [(finding.level, finding.detail) for finding in server.examine_later()] == [
         ("ok", "database: 2.0 hours old"),
         ("error", "files: 2.0 hours old, and the limit is 0.5"),
     ]
@@ -209,7 +212,7 @@ def test_a_standby_with_the_primarys_configuration_reports_nothing(server, tmp_p
         standby.set_up_as_standby_of(server)
         standby.start()
         standby.wait_until_ready()
-        assert [one.level for one in standby.examine().values()] == ["ok"]
+        assert [finding.level for finding in standby.examine().values()] == ["ok"]
     finally:
         standby.stop()
         shutil.rmtree(standby.folder, ignore_errors=True)
@@ -217,7 +220,7 @@ def test_a_standby_with_the_primarys_configuration_reports_nothing(server, tmp_p
 
 def test_a_server_that_does_not_archive_is_warned_only_if_it_expects_a_backup(engine):
     with engine.connect() as connection:
-        assert [one.level for one in check_backups(connection, None)] == ["ok", "ok"]
+        assert [finding.level for finding in check_backups(connection, None)] == ["ok", "ok"]
         connection.execute(text("SET LOCAL holdfast.database_backup_hours = 26"))
         archiving, _ = check_backups(connection, None)
     assert (archiving.level, archiving.detail) == ("warning", "`archive_mode` is off")

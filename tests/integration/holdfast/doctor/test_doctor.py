@@ -407,9 +407,9 @@ def test_a_missing_setting_is_an_error_for_a_login_that_is_no_operators(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
-    assert [one.level for one in (*check_settings(), *check_bank())] == ["ok", "warning", "warning"]
+    assert [finding.level for finding in (*check_settings(), *check_bank())] == ["ok", "warning", "warning"]
     harness.execute("UPDATE operators SET removed_at = now()")
     try:
-        assert [one.level for one in (*check_settings(), *check_bank())] == ["error", "error"]
+        assert [finding.level for finding in (*check_settings(), *check_bank())] == ["error", "error"]
     finally:
         harness.execute("UPDATE operators SET removed_at = NULL")

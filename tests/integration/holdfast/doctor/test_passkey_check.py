@@ -63,7 +63,7 @@ def test_an_installation_without_passkeys_gets_no_line(set_up, harness):
 def test_a_new_host_name_strands_a_passkey_until_it_is_reset(set_up, harness, shop, monkeypatch):
     moved = f"https://new.{HOST}"
     monkeypatch.setenv("HOLDFAST_SELLERS_URL", moved)
-    [found] = merge_by_name(one for one in check_database() if one.name == "passkeys")
+    [found] = merge_by_name(finding for finding in check_database() if finding.name == "passkeys")
     assert found.level == "warning"
     assert found.detail.endswith(f"stranded by a new host name: 1 of shop {shop.id} for {HOST}")
     for url in (ORIGIN, f"https://{HOST.upper()}:9443/"):

@@ -47,9 +47,9 @@ def bank(engine, tmp_path):
 
 
 def warning():
-    found = [one for check in doctor._CHECKS if check.name == "references" for one in check.run()]
-    assert all(one.level == "warning" for one in found)
-    return "".join(one.detail for one in found)
+    found = [finding for check in doctor._CHECKS if check.name == "references" for finding in check.run()]
+    assert all(finding.level == "warning" for finding in found)
+    return "".join(finding.detail for finding in found)
 
 
 def test_a_shop_is_named_before_its_first_order_in_pounds(operate, open_shop):
@@ -79,11 +79,13 @@ def test_a_short_reference_funds_its_order_and_ends_the_warning(operate, open_sh
     assert warning() == ""
 
     entries = [
-        iso.Entry("100.00", text=[one["bank_reference"][:18]], currency="GBP", servicer_reference=fresh("R"))
-        for one in (derived, own)
+        iso.Entry(
+            "100.00", text=[order["bank_reference"][:18]], currency="GBP", servicer_reference=fresh("R")
+        )
+        for order in (derived, own)
     ]
     bank.receive("day.xml", iso.statement(entries, "0.00", "200.00", account=ACCOUNT, currency="GBP"))
-    cut, whole = (one.data for one in publish(bank) if "amount" in one.data)
+    cut, whole = (event.data for event in publish(bank) if "amount" in event.data)
     harness.send_bank_events(bank_credited(cut), bank_credited(whole))
     harness.fire_timers("match_credits")
     assert shop.credited(derived, own) == [0, 10_000]

@@ -80,7 +80,11 @@ def poller(engine):
 def test_no_order_of_commits_skips_or_repeats_an_event(engine, poller, commits):
     connections = [engine.connect() for _ in commits]
     # The first to write has the latest time.
-    written = [poller.write(one, minutes=-number) for number, one in enumerate(connections) for _ in range(3)]
+    written = [
+        poller.write(connection, minutes=-number)
+        for number, connection in enumerate(connections)
+        for _ in range(3)
+    ]
     for number in commits:
         poller.poll()
         connections[number].commit()
@@ -173,7 +177,7 @@ def test_a_page_reads_only_its_own_rows(engine, poller):
         cursor = read_page(connection, poller.shop, FeedQuery(limit=1_000)).next
         hooks.listen(connection, "before_cursor_execute", lambda *given: statements.append(given[2:4]))
         read_page(connection, poller.shop, FeedQuery(cursor=cursor, limit=10))
-        statement, values = next(one for one in statements if "LIMIT" in one[0])
+        statement, values = next(statement for statement in statements if "LIMIT" in statement[0])
         [plan] = connection.exec_driver_sql(
             f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement}", values
         ).scalar()

@@ -45,7 +45,7 @@ class Shop(HandlerShop):
     def ids(self, name, **query):
         """Follow a list's cursors to its end."""
         page = self.get(name, **query)
-        found = [one[f"{name[:-1]}_id"] for one in page["items"]]
+        found = [row[f"{name[:-1]}_id"] for row in page["items"]]
         return found + (self.ids(name, **query | {"cursor": page["next"]}) if "next" in page else [])
 
     def details(self, order):
@@ -78,12 +78,12 @@ def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monk
     released = harness.released_order(shop.id)["order_id"]
     # One batch, so that they have the same time.
     batch = [events.order_data(splits={"s-1": 100, "s-2": 100, "s-3": 100}) for _ in range(5)]
-    harness.send_orders(*(events.order_paid(shop.id, one) for one in batch))
+    harness.send_orders(*(events.order_paid(shop.id, order) for order in batch))
     shop.disputes(batch[0], "d-1", seller_ids=["s-2"])
     last = shop.order(splits={"s-2": 100})["order_id"]
     listed = shop.ids("orders", limit=200)
     assert listed[0] == last
-    assert sorted(listed[1:-1]) == sorted(one["order_id"] for one in batch)
+    assert sorted(listed[1:-1]) == sorted(order["order_id"] for order in batch)
     assert listed[-1] == released
     for limit in (1, 2, 3):
         assert shop.ids("orders", limit=limit) == listed
@@ -100,7 +100,7 @@ def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
     orders["partly_released"] = partly = shop.order(splits={"s-1": 100, "s-2": 200})
     orders["rejected"] = shop.order(bank_reference=partly["bank_reference"])
     harness.send_bank_events(
-        *(events.bank_credited(events.credit_data(one)) for one in (partly, orders["refunded"]))
+        *(events.bank_credited(events.credit_data(order)) for order in (partly, orders["refunded"]))
     )
     shop.refunds(orders["refunded"], {"s-1": 10_000}, "r-1")
     harness.send_buyer_requests(events.order_cancelled(shop.id, orders["cancelled"]))
@@ -126,7 +126,9 @@ def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
     details = shop.details(partly)
     assert (details.buyer_id, details.bank_reference) == ("b-1", partly["bank_reference"])
     assert [(fee.seller_id, fee.amount) for fee in details.fees] == [("s-1", 1), ("s-2", 2)]
-    assert [(one.dispute_id, one.state, one.frozen) for one in details.disputes] == [("d-1", "open", 200)]
+    assert [(dispute.dispute_id, dispute.state, dispute.frozen) for dispute in details.disputes] == [
+        ("d-1", "open", 200)
+    ]
 
 
 def test_the_net_commission_is_what_the_shop_has_kept(harness, shop):
@@ -174,14 +176,14 @@ def test_a_recalled_transfer_is_charged_back_and_a_declared_refund_is_not(harnes
     shop.refunds(refunded, {"b": 3_000}, "r-1")
     harness.send_bank_events(events.bank_debited(events.debit_data(recalled)))
     both = map(shop.details, (recalled, refunded))
-    assert [(one.provider_refunded, one.charged_back) for one in both] == [(0, 6_000), (0, 0)]
+    assert [(details.provider_refunded, details.charged_back) for details in both] == [(0, 6_000), (0, 0)]
 
 
 def test_a_shop_cannot_read_suspense_by_guessing_a_reference(harness, shop):
     shop.entry(12_345, reference := events.fresh("REF"))
     order = shop.order(bank_reference=reference)
     shop.entry(50, reference)
-    assert [one.in_suspense for one in shop.details(order).unapplied_payments] == [50]
+    assert [payment.in_suspense for payment in shop.details(order).unapplied_payments] == [50]
     other = Shop(harness)
     assert other.details(other.order(50, bank_reference=reference)).unapplied_payments == ()
 
@@ -200,7 +202,7 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
         first = f"{name[0]}-1"
         second = f"{name[0]}-2"
         assert shop.ids(name, limit=1) == [second, first]
-        states = [one["state"] for one in shop.get(name)["items"]]
+        states = [row["state"] for row in shop.get(name)["items"]]
         assert [shop.ids(name, state=state) for state in states] == [[second], [first]]
         assert shop.ids(name, seller_id=whose or seller) == ([first] if whose else [second, first])
         assert shop.ids(name, seller_id="nobody") == Shop(harness).ids(name) == []
@@ -291,7 +293,8 @@ def test_the_shop_reads_its_terms_and_what_it_can_be_paid(harness, shop):
     assert found["payouts_paused"] is False
     assert found["terms"]["fee_bps"] == 100
     figures = [
-        (one["currency"], one["fees"], one["payable"], one["deposit_needed"]) for one in found["balances"]
+        (balance["currency"], balance["fees"], balance["payable"], balance["deposit_needed"])
+        for balance in found["balances"]
     ]
     assert figures == [("CNY", 100, 100, 0), ("EUR", 0, 0, 450)]
     harness.execute("DELETE FROM needed_deposits WHERE shop_id = :shop", shop=shop.id)

@@ -180,7 +180,7 @@ def test_only_the_seller_page_has_its_key_and_a_link_leads_to_it(installation):
     assert users == ["hf_sellers", "holdfast-sellers"]
     seed = variables["HOLDFAST_SELLERS_SIGNING_KEY"]
     others = [installation.environment(), *(_variables(installation, name) for name in ("api", "approvals"))]
-    assert not any(seed in one.values() for one in others)
+    assert not any(seed in environment.values() for environment in others)
     installation.run_command("shop", "add", "with-page", "--reference-prefix", "PAGE")
     enabled = installation.run_command("shop", "page", "enable", "with-page", "--name", "Acme", "--json")
     assert json.loads(enabled)["public_key"] == public_page_key(seed)

@@ -45,15 +45,15 @@ def test_vhosts_do_not_see_each_others_queues(make_vhost: Callable[[], str]) -> 
     first = make_vhost()
     second = make_vhost()
     queue = f"mine-{secrets.token_hex(4)}"
-    one = pika.BlockingConnection(pika.URLParameters(first))
-    other = pika.BlockingConnection(pika.URLParameters(second))
+    first_connection = pika.BlockingConnection(pika.URLParameters(first))
+    second_connection = pika.BlockingConnection(pika.URLParameters(second))
     try:
-        one.channel().queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
+        first_connection.channel().queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
         with pytest.raises(ChannelClosedByBroker, match="NOT_FOUND"):
-            other.channel().queue_declare(queue, passive=True)
+            second_connection.channel().queue_declare(queue, passive=True)
     finally:
-        one.close()
-        other.close()
+        first_connection.close()
+        second_connection.close()
 
 
 def test_broker_refuses_a_wrong_password(broker_url: str) -> None:

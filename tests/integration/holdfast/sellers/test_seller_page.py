@@ -177,7 +177,7 @@ def test_the_balance_and_its_holds_add_up(market, ada, monkeypatch):
     ]
     holds = all_pages(lambda after: read(ada, "holds", currency="EUR", after=after))
     holds += read(ada, "holds", currency="EUR", unpaid="true")["items"]
-    assert [(one["order_id"], one["amount"], one["fee"], one["waits_for"]) for one in holds] == [
+    assert [(hold["order_id"], hold["amount"], hold["fee"], hold["waits_for"]) for hold in holds] == [
         ("disputed", 2_000, 100, "dispute"),
         ("late", 3_000, 150, None),
         ("unpaid", 1_000, 50, "payment"),
@@ -207,7 +207,9 @@ def test_a_payout_is_explained_by_the_movements_since_the_last_one_that_was_paid
     last = market.withdraw("ada", 6_000)
     market.sell("ada", 8_000, "o-4")
 
-    listed = [(one["id"], one["state"], one["bank_problem"]) for one in read(ada, "payouts")["items"]]
+    listed = [
+        (payout["id"], payout["state"], payout["bank_problem"]) for payout in read(ada, "payouts")["items"]
+    ]
     assert listed == [(last, "paid", None), (failed, "failed", "closed"), (first, "paid", None)]
     shown = read(ada, "payout", id=last)
     assert (shown["previous_id"], shown["sources"]["opening"], shown["sources"]["closing"]) == (
@@ -216,7 +218,7 @@ def test_a_payout_is_explained_by_the_movements_since_the_last_one_that_was_paid
         6_200,
     )
     lines = all_pages(lambda after: read(ada, "payout", id=last, after=after)["sources"])
-    assert [(one["order_id"], one["amount"]) for one in lines] == [
+    assert [(line["order_id"], line["amount"]) for line in lines] == [
         ("o-2", 1_900),
         (None, -1_000),
         (None, 1_000),
@@ -232,8 +234,8 @@ def test_the_statement_equals_its_csv_and_order_ids_stay_text(market, ada, monke
         ada.get("/api/statement.csv", params=ALL_TIME).text.splitlines()
     )
     assert (
-        [one["amount"] for one in statement["items"]]
-        == [Decimal(one["amount"]) * 100 for one in lines]
+        [movement["amount"] for movement in statement["items"]]
+        == [Decimal(line["amount"]) * 100 for line in lines]
         == [9_500, -2_550]
     )
     assert (opening["balance"], closing["balance"], statement["closing"]) == ("0.00", "69.50", 6_950)
@@ -263,7 +265,7 @@ def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
     market.sell("ada", 10_000)
     market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
     market.withdraw("ada", 100, bank=REJECTED)
-    assert [one["is_closed"] for one in read(ada, "overview")["accounts"]] == [True, False]
+    assert [account["is_closed"] for account in read(ada, "overview")["accounts"]] == [True, False]
     reset = "UPDATE sellers SET password_reset_until = now() + CAST(:left AS interval) WHERE shop_id = :shop"
     for left, shown in (("1 hour", (True, False)), ("-1 hour", (False, True)), (None, (False, False))):
         market.harness.execute(reset, left=left, shop=market.shop)
@@ -274,7 +276,10 @@ def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
 def test_a_sale_shows_its_price_and_fee_also_in_the_csv(market, ada):
     market.sell("ada", 500_000)
     market.withdraw("ada", 100)
-    sales = [(one.get("price"), one.get("commission")) for one in read(ada, "statement", **ALL_TIME)["items"]]
+    sales = [
+        (movement.get("price"), movement.get("commission"))
+        for movement in read(ada, "statement", **ALL_TIME)["items"]
+    ]
     assert sales == [(500_000, 25_000), (None, None)]
     _, sale, payout, _ = csv.DictReader(ada.get("/api/statement.csv", params=ALL_TIME).text.splitlines())
     assert [sale[name] for name in ("gross", "fee", "amount")] == ["5000.00", "250.00", "4750.00"]
@@ -300,12 +305,14 @@ def test_the_account_last_paid_in_a_currency_is_offered(market, ada):
     market.withdraw("ada", 100)
     market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
     market.withdraw("ada", 100, destination_id="d-2")
-    offered = {one["currency"]: one["last_account_id"] for one in read(ada, "overview")["balances"]}
+    offered = {
+        balance["currency"]: balance["last_account_id"] for balance in read(ada, "overview")["balances"]
+    }
     assert offered == {"EUR": "d-1", "USD": None}
 
 
 def notices(client):
-    return [(one["cause"], one["step"]) for one in read(client, "notices")["items"]]
+    return [(notice["cause"], notice["step"]) for notice in read(client, "notices")["items"]]
 
 
 def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again(market, ada):
@@ -416,7 +423,8 @@ def test_nothing_reveals_a_silent_freeze_or_a_reason_in_words(market, ada):
     )
     assert everything() == before
     frozen, limited = (
-        read(ada, "payout", id=one)["payout"] for one in (market.withdraw("ada", 500), over_limit)
+        read(ada, "payout", id=withdrawal_id)["payout"]
+        for withdrawal_id in (market.withdraw("ada", 500), over_limit)
     )
     assert frozen["state"] == "review"
     assert {name for name in frozen if frozen[name] != limited[name]} == {"id", "amount", "requested_at"}

@@ -110,8 +110,8 @@ def test_every_error_survives_pickling():
     outage = Unavailable("down")
     outage.event_id = "e-1"
     rejection = Event({"id": "1", "type": "order.rejected", "data": {"reason": "over_limit"}})
-    special = {type(one): one for one in (outage, NoAnswer("e-1", 30), Rejected(rejection))}
-    kinds = [one for one in vars(holdfast_client).values() if isinstance(one, type)]
+    special = {type(error): error for error in (outage, NoAnswer("e-1", 30), Rejected(rejection))}
+    kinds = [exported for exported in vars(holdfast_client).values() if isinstance(exported, type)]
     for error in (special.get(kind) or kind("why") for kind in kinds if issubclass(kind, HoldfastError)):
         copy = pickle.loads(pickle.dumps(error))  # noqa: S301 - our own bytes
         assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))

@@ -25,7 +25,9 @@ MEANINGS = {
         *(replace(REFUND, status=status) for status in ("failed", "canceled")),
         *map(Adyen, ["REFUND_FAILED", "REFUNDED_REVERSED"]),
     ],
-    "inquiry open": [replace(DISPUTE, status=f"warning_{one}") for one in ("needs_response", "under_review")],
+    "inquiry open": [
+        replace(DISPUTE, status=f"warning_{stage}") for stage in ("needs_response", "under_review")
+    ],
     "inquiry ended": [replace(DISPUTE, status="warning_closed")],
     "dispute open": [
         *(replace(DISPUTE, status=status) for status in ("needs_response", "under_review", "a_new_one")),
@@ -66,7 +68,7 @@ def test_a_webhook_gives_a_valid_notice(meaning):
     due = {"provider": "acme-cards", "provider_reference": "pay", "case_id": "pay-1", "kind": kind}
     due |= {"outcome": outcome, "amount": 6_000, "currency": "EUR"}
     due |= {"occurred_at": "1970-01-02T00:00:00+00:00"}
-    assert [notice_of(one) for one in MEANINGS[meaning]] == [due] * len(MEANINGS[meaning])
+    assert [notice_of(webhook) for webhook in MEANINGS[meaning]] == [due] * len(MEANINGS[meaning])
     assert isinstance(validate_data("notice.reported", due), NoticeReported)
 
 
@@ -164,4 +166,4 @@ def test_only_an_id_that_holdfast_would_refuse_is_hashed():
     notices = [notice_of(replace(REFUND, case=case)) for case in cases]
     assert notices[0]["case_id"] == "pay-" + "x" * 60
     assert len({notice["case_id"] for notice in notices}) == len(cases)
-    assert all(isinstance(validate_data("notice.reported", one), NoticeReported) for one in notices)
+    assert all(isinstance(validate_data("notice.reported", notice), NoticeReported) for notice in notices)

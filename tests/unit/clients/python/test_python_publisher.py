@@ -52,7 +52,7 @@ def api():
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             played.requests.append(
-                (self.path, {name.lower(): one for name, one in self.headers.items()}, body)
+                (self.path, {name.lower(): value for name, value in self.headers.items()}, body)
             )
             played.is_open.wait()
             if held := played.held.get(self.headers["webhook-id"]):
@@ -97,7 +97,10 @@ def test_request_signs_the_same_body_again_until_it_is_answered(api, connect, tm
     paths, headers, bodies = zip(*api.requests, strict=True)
     assert paths == ("/v1/events",) * 6
     assert len(set(bodies)) == 1
-    assert all(HoldfastKeys(tmp_path / "keys.json").has_signed(one, bodies[0]) for one in headers)
+    assert all(
+        HoldfastKeys(tmp_path / "keys.json").has_signed(signed_headers, bodies[0])
+        for signed_headers in headers
+    )
     assert int(headers[-1]["webhook-timestamp"]) > int(headers[0]["webhook-timestamp"])
 
 

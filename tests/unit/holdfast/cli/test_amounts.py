@@ -87,8 +87,8 @@ def test_a_bare_decimal_is_bad_usage(command, option):
 def test_every_option_documented_as_minor_units_refuses_a_bare_decimal():
     found = {
         (command, parameter.opts[0])
-        for command, one in commands()
-        for parameter in one.params
+        for command, click_command in commands()
+        for parameter in click_command.params
         if "minor units" in (parameter.help or "").lower()
         and parameter.opts[0] not in {"--part", "--currency"}
     }

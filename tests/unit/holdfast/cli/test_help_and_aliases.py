@@ -48,7 +48,9 @@ def test_help_lists_the_current_name_only(new, old, capsys):
 def test_option_aliases_are_accepted_and_hidden(capsys):
     found = set()
     for name, command in COMMANDS.items():
-        aliases = OPTION_ALIASES & {word for one in command.params for word in one.opts + one.secondary_opts}
+        aliases = OPTION_ALIASES & {
+            word for parameter in command.params for word in parameter.opts + parameter.secondary_opts
+        }
         if aliases:
             shown = help_of(name, capsys)
             assert not aliases & set(re.findall(r"--[\w-]+", shown))
@@ -72,8 +74,12 @@ def test_help_cuts_no_name_at_80_columns_and_groups_long_lists(capsys, monkeypat
     for name, command in (COMMANDS | {"shop add": find("shop add")}).items():
         command.get_help(command.context_class(command, info_name=f"holdfast {name}"))
         panels = re.findall(r"╭.*?╯", capsys.readouterr().out, re.DOTALL)
-        options = [one for one in command.params if one.param_type_name == "option" and not one.hidden]
-        wanted = {word for one in options for word in one.opts + one.secondary_opts} - OPTION_ALIASES
+        options = [
+            parameter
+            for parameter in command.params
+            if parameter.param_type_name == "option" and not parameter.hidden
+        ]
+        wanted = {word for option in options for word in option.opts + option.secondary_opts} - OPTION_ALIASES
         listed = [set(re.findall(r"(?:│ |, )(-[\w-]+)(?=[ ,])", panel)) for panel in panels]
         cut += [(name, word) for word in wanted.difference(*listed)]
         ungrouped += [name for panel in panels if len(re.findall(r"^│ -", panel, re.MULTILINE)) > 12]

@@ -62,7 +62,9 @@ def manifests() -> list[Manifest]:
 
 def workloads() -> dict[str, Manifest]:
     """Return each process's Deployment or StatefulSet."""
-    return {one.name.removeprefix("holdfast-"): one for one in of_kind("Deployment", "StatefulSet")}
+    return {
+        workload.name.removeprefix("holdfast-"): workload for workload in of_kind("Deployment", "StatefulSet")
+    }
 
 
 def pod_labels(manifest: Manifest) -> dict[str, str]:

@@ -56,7 +56,9 @@ def test_every_pool_may_lose_one_process_at_a_time_and_scales_by_its_own_queues(
         assert spec["scaleTargetRef"] == {"kind": workloads()[pool].kind, "name": name}
         assert spec["maxReplicaCount"] > spec["minReplicaCount"]
         assert budgets[name]["selector"]["matchLabels"]["app.kubernetes.io/component"] == pool
-        assert all(one["metadata"]["threshold"].isdigit() for one in spec["triggers"]), "KEDA 2.7 needs that"
+        assert all(trigger["metadata"]["threshold"].isdigit() for trigger in spec["triggers"]), (
+            "KEDA 2.7 needs that"
+        )
         queries = " ".join(trigger["metadata"]["query"] for trigger in spec["triggers"])
         assert names_in(queries) <= known_series()
         assert all('installation=""' in matchers for _, matchers in selectors_in(queries))
@@ -69,8 +71,12 @@ def test_every_pool_may_lose_one_process_at_a_time_and_scales_by_its_own_queues(
 
 
 def _query(pool: str, name: str) -> str:
-    [scaled] = [one for one in of_kind("ScaledObject") if one.name == f"holdfast-{pool}"]
-    [query] = [one["metadata"]["query"] for one in scaled.document["spec"]["triggers"] if one["name"] == name]
+    [scaled] = [manifest for manifest in of_kind("ScaledObject") if manifest.name == f"holdfast-{pool}"]
+    [query] = [
+        trigger["metadata"]["query"]
+        for trigger in scaled.document["spec"]["triggers"]
+        if trigger["name"] == name
+    ]
     return query
 
 

@@ -36,7 +36,9 @@ def test_the_option_only_adds_a_folder_so_copying_the_units_switches_nothing_on(
     assert [name for name in before if name.startswith(("backup/", "systemd/holdfast-backup"))] == []
     assert write(tmp_path, "--backup-to", "/mnt/backup") == 0
     backup = read_files(tmp_path / "deploy" / "backup")
-    assert read_files(tmp_path / "deploy") == before | {f"backup/{name}": one for name, one in backup.items()}
+    assert read_files(tmp_path / "deploy") == before | {
+        f"backup/{name}": content for name, content in backup.items()
+    }
     assert "secret-password" not in "".join(backup.values())
     assert "pg1-port=5544\nrepo1-path=/mnt/backup/database\n" in backup["pgbackrest.conf"]
     assert "-p 5544 -d money" in backup["holdfast-backup"]

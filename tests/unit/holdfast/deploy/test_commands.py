@@ -147,7 +147,7 @@ def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_um
     assert modes == {"etc": 0o755, "tls": 0o755, "ca.pem": 0o644, "set-up.env": 0o600}
     files.write_kubernetes_secrets([SET_UP, *PROCESSES.values(), AUDIT], namespace="holdfast", more={})
     written = yaml.safe_load_all((files.folder / KUBERNETES_SECRETS).read_text())
-    keys = {(one["metadata"]["name"], key) for one in written for key in one.get("stringData", ())}
+    keys = {(secret["metadata"]["name"], key) for secret in written for key in secret.get("stringData", ())}
     needed = re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", "".join(WRITTEN.values()))
     # Optional, because secrets from an earlier release lack it.
     assert keys == {*needed, ("holdfast-approvals", "sellers-public-key")}

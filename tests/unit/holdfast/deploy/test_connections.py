@@ -31,7 +31,7 @@ def per_process():
 
 
 def test_patroni_allows_the_largest_scale_during_a_rolling_update():
-    scaled = {one.name: one.document["spec"]["maxReplicaCount"] for one in of_kind("ScaledObject")}
+    scaled = {scaler.name: scaler.document["spec"]["maxReplicaCount"] for scaler in of_kind("ScaledObject")}
     pods = 0
     for workload in workloads().values():
         spec = workload.document["spec"]

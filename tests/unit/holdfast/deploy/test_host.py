@@ -78,7 +78,7 @@ def test_every_deployment_gives_the_pages_address_to(process, tmp_path):
     shared = yaml.safe_load((tmp_path / "secrets.yaml").read_text())
     [container] = pod_of(workloads()[process])["containers"]
     assert shared["data"][variable] == url
-    assert shared["metadata"]["name"] in [one["configMapRef"]["name"] for one in container["envFrom"]]
+    assert shared["metadata"]["name"] in [source["configMapRef"]["name"] for source in container["envFrom"]]
 
 
 @pytest.mark.parametrize(("proxy", "is_public"), [("127.0.0.1", False), ("10.0.0.0/24", True)])
@@ -178,10 +178,12 @@ def test_a_job_is_scheduled_everywhere_with_one_login_that_is_not_the_owners(job
     assert " ".join(service["command"]).startswith(command)
     assert service["env_file"][1]["path"] == f"secrets/{login}.env"
     assert re.search(rf"^{re.escape(job.cron)} .* {job.name}$", WRITTEN["crontab"], re.MULTILINE)
-    [cron_job] = [one for one in of_kind("CronJob") if one.name == f"holdfast-{job.name}"]
+    [cron_job] = [manifest for manifest in of_kind("CronJob") if manifest.name == f"holdfast-{job.name}"]
     [container] = pod_of(cron_job)["containers"]
     assert container["command"] == service["command"]
-    assert {one["valueFrom"]["secretKeyRef"]["name"] for one in container["env"]} == {f"holdfast-{login}"}
+    assert {variable["valueFrom"]["secretKeyRef"]["name"] for variable in container["env"]} == {
+        f"holdfast-{login}"
+    }
 
 
 @pytest.mark.parametrize(
@@ -197,8 +199,8 @@ def test_no_clock_change_skips_a_job(zone):
 
 def test_a_stuck_job_ends_within_a_day_and_an_audit_may_take_longer():
     seconds = {
-        one.name: one.document["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
-        for one in of_kind("CronJob")
+        cron_job.name: cron_job.document["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
+        for cron_job in of_kind("CronJob")
     } | {
         name: int(Unit(text).one("Service", "TimeoutStartSec").removesuffix("h")) * 3_600
         for name, text in WRITTEN.items()

@@ -18,18 +18,22 @@ NAMED = render_files(identity=Identity("2027", "next"))
 
 def read(pattern):
     texts = [text for name, text in NAMED.items() if re.fullmatch(pattern, name)]
-    return [one for text in texts for one in yaml.load_all(text, Loader=yaml.CSafeLoader)]
+    return [document for text in texts for document in yaml.load_all(text, Loader=yaml.CSafeLoader)]
 
 
 def of_kind(kind):
-    return [one["spec"] for one in read("kubernetes/(monitoring|workers)/.+") if one["kind"] == kind]
+    return [
+        document["spec"]
+        for document in read("kubernetes/(monitoring|workers)/.+")
+        if document["kind"] == kind
+    ]
 
 
 def test_every_resource_and_compose_project_is_the_installations_own():
     places = {
-        one["metadata"]["name" if one["kind"] == "Namespace" else "namespace"]
-        for one in read("kubernetes/.+")
-        if one["kind"] != "Kustomization"
+        document["metadata"]["name" if document["kind"] == "Namespace" else "namespace"]
+        for document in read("kubernetes/.+")
+        if document["kind"] != "Kustomization"
     }
     compose, servers = read("(compose|servers).yaml")
     assert places | {compose["name"], servers["name"]} == {"holdfast-2027"}
@@ -39,22 +43,28 @@ def test_every_resource_and_compose_project_is_the_installations_own():
 def test_every_target_gets_the_label_and_only_its_own_queues():
     for configuration in read("monitoring/prometheus.*yml"):
         for job in configuration["scrape_configs"]:
-            labels = {one["target_label"]: one["replacement"] for one in job["relabel_configs"]}
+            labels = {
+                relabeling["target_label"]: relabeling["replacement"] for relabeling in job["relabel_configs"]
+            }
             assert labels == {"job": job["job_name"].removesuffix(".2027"), "installation": "2027"}
         assert job["params"]["vhost"] == ["next"]
     [monitor] = of_kind("PodMonitor")
     [nodes, queues] = of_kind("ScrapeConfig")
     [endpoint] = monitor["podMetricsEndpoints"]
     assert {"targetLabel": "installation", "replacement": "2027"} in endpoint["relabelings"]
-    assert {one["staticConfigs"][0]["labels"]["installation"] for one in (nodes, queues)} == {"2027"}
+    assert {scrape["staticConfigs"][0]["labels"]["installation"] for scrape in (nodes, queues)} == {"2027"}
     assert queues["params"]["vhost"] == ["next"]
 
 
 def test_every_rule_and_trigger_reads_only_the_installation():
     assert of_kind("PrometheusRule") == read("monitoring/alerts/.+")
-    rules = [rule for one in of_kind("PrometheusRule") for group in one["groups"] for rule in group["rules"]]
+    rules = [
+        rule for spec in of_kind("PrometheusRule") for group in spec["groups"] for rule in group["rules"]
+    ]
     assert {rule["labels"]["installation"] for rule in rules} == {"2027"}
-    queries = [one["metadata"]["query"] for scaled in of_kind("ScaledObject") for one in scaled["triggers"]]
+    queries = [
+        trigger["metadata"]["query"] for scaled in of_kind("ScaledObject") for trigger in scaled["triggers"]
+    ]
     for query in (*queries, *(rule["expr"] for rule in rules)):
         for name, matchers in selectors_in(query):
             assert 'installation="2027"' in matchers
@@ -63,7 +73,7 @@ def test_every_rule_and_trigger_reads_only_the_installation():
 
 def test_dashboards_open_with_the_installation():
     variables = json.loads(NAMED["monitoring/dashboards/broker.json"])["templating"]["list"]
-    assert [one["current"].get("value") for one in variables] == [None, "2027", "next"]
+    assert [variable["current"].get("value") for variable in variables] == [None, "2027", "next"]
 
 
 @pytest.mark.system

@@ -82,7 +82,7 @@ def test_every_kustomization_lists_all_files_of_its_folder() -> None:
 
 def test_the_top_kustomization_has_everything_but_the_finalizing_job_and_the_providers_example() -> None:
     [top] = documents("kubernetes/kustomization.yaml")
-    folders = {one.path.parent.name for one in manifests()} - {"kubernetes"}
+    folders = {manifest.path.parent.name for manifest in manifests()} - {"kubernetes"}
     assert folders ^ set(top["resources"]) == {"after-update", "fetch"}
     assert [name for name, text in WRITTEN.items() if "--finalize" in text] == [
         "kubernetes/after-update/contract.yaml"
@@ -98,7 +98,7 @@ def test_sync_waves_follow_the_upgrade_page() -> None:
     approvals = pods.pop("approvals")
     relay = pods.pop("relay")
     optional = [pods.pop(name) for name in ("bank", "webhooks", "console", "api", "sellers")]
-    [migration] = [one for one in of_kind("Job") if one.name == "holdfast-set-up"]
+    [migration] = [job for job in of_kind("Job") if job.name == "holdfast-set-up"]
     steps = [
         of_kind("Namespace", "ConfigMap", "NetworkPolicy", "Service"),
         [migration],
@@ -108,7 +108,7 @@ def test_sync_waves_follow_the_upgrade_page() -> None:
         # Each can be unhealthy for long, and no wave may wait for that.
         [*optional, *of_kind("ScaledObject", "CronJob", "PersistentVolumeClaim", "PodDisruptionBudget")],
     ]
-    waves = [{argo(one, "sync-wave", "0") for one in step} for step in steps]
+    waves = [{argo(manifest, "sync-wave", "0") for manifest in step} for step in steps]
     assert waves == [{str(number)} for number in range(len(steps))]
     # A PreSync hook would run before its namespace and settings exist.
     assert argo(migration, "hook") == "Sync"
@@ -116,9 +116,13 @@ def test_sync_waves_follow_the_upgrade_page() -> None:
 
 
 def test_pods_reach_a_resolver_that_is_no_pod_and_a_trace_collector() -> None:
-    [policy] = [one.document["spec"] for one in of_kind("NetworkPolicy") if one.name == "holdfast"]
+    [policy] = [
+        manifest.document["spec"] for manifest in of_kind("NetworkPolicy") if manifest.name == "holdfast"
+    ]
     peers = {
-        (one["protocol"], one["port"]): rule.get("to") for rule in policy["egress"] for one in rule["ports"]
+        (port["protocol"], port["port"]): rule.get("to")
+        for rule in policy["egress"]
+        for port in rule["ports"]
     }
     assert {port for port, to in peers.items() if to is None} == {("UDP", 53), ("TCP", 53)}
     assert peers["TCP", 4318] == policy["ingress"][0]["from"], "the namespace of the monitoring"
@@ -182,8 +186,8 @@ def test_every_pod_has_the_certificate_authority_where_the_urls_name_it(manifest
 
 def selects(selector, labels) -> bool:
     return selector.get("matchLabels", {}).items() <= labels.items() and all(
-        one["operator"] == "In" and labels[one["key"]] in one["values"]
-        for one in selector.get("matchExpressions", ())
+        expression["operator"] == "In" and labels[expression["key"]] in expression["values"]
+        for expression in selector.get("matchExpressions", ())
     )
 
 
@@ -202,9 +206,11 @@ def allows(direction, peers, pod, other, port) -> bool:
 def test_exactly_the_processes_that_have_the_connectors_url_may_reach_it() -> None:
     pods = workloads()
     bank = pods.pop("bank")
-    [service] = [one.document["spec"] for one in of_kind("Service") if one.name == "holdfast-bank"]
+    [service] = [
+        manifest.document["spec"] for manifest in of_kind("Service") if manifest.name == "holdfast-bank"
+    ]
     assert service["selector"] == pod_labels(bank)
-    [port] = [one["port"] for one in service["ports"]]
+    [port] = [port["port"] for port in service["ports"]]
     outgoing = {name for name, pod in pods.items() if allows("egress", "to", pod, bank, port)}
     incoming = {name for name, pod in pods.items() if allows("ingress", "from", bank, pod, port)}
     assert outgoing == incoming == {"payout", "approvals"}

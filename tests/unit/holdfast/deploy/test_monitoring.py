@@ -205,10 +205,10 @@ def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
     scraped = {job["job_name"] for job in prometheus_configuration()["scrape_configs"]}
     served = "".join(sections[title] for title, jobs in jobs_of.items() if scraped.issuperset(jobs))
     read = {name for expression in alert_expressions() for name in names_in(expression)}
-    wanted = {one.name for one in registered_metrics().values() if one.series & read} | (
+    wanted = {metric.name for metric in registered_metrics().values() if metric.series & read} | (
         read & RABBITMQ_METRICS
     )
     assert "holdfast_bank_files_refused" in wanted
     assert [name for name in wanted if f"`{name}`" not in served] == []
     named = set(re.findall(r'job=~?"([^"]+)"', " ".join(alert_expressions())))
-    assert [job for job in named if not any(re.fullmatch(job, one) for one in scraped)] == []
+    assert [job for job in named if not any(re.fullmatch(job, scraped_job) for scraped_job in scraped)] == []

@@ -37,16 +37,18 @@ LONGEST_END_SECONDS = (
 def test_every_process_is_deployed_on_every_platform() -> None:
     commands = {name: ["holdfast", "worker", name] for name in NAMES}
     services = compose()["services"]
-    assert {name: pod_of(one)["containers"][0]["command"] for name, one in workloads().items()} == commands
+    assert {
+        name: pod_of(workload)["containers"][0]["command"] for name, workload in workloads().items()
+    } == commands
     assert {name: services[name]["command"] for name in NAMES} == commands
     assert {name: unit.one("Service", "ExecStart") for name, unit in units().items()} == {
         name: f"/opt/holdfast/venv/bin/holdfast worker {name}" for name in NAMES
     }
-    assert len({one.host_port for one in PROCESSES.values()}) == len(PROCESSES)
+    assert len({process.host_port for process in PROCESSES.values()}) == len(PROCESSES)
 
 
 def test_every_process_has_its_database_role():
-    roles = {one.role for one in PROCESSES.values()} - {None}
+    roles = {process.role for process in PROCESSES.values()} - {None}
     assert roles == GRANTS.keys() - {"operator"}, "add the role to GRANTS in infra/postgres/roles.py"
 
 
@@ -80,7 +82,9 @@ def test_each_process_gets_only_its_own_secrets() -> None:
     assert named == {f"holdfast-{name}": {f"holdfast-{name}"} for name in NAMES} | set_up
     for name in NAMES:
         service = compose()["services"][name]
-        files = [one if isinstance(one, str) else one["path"] for one in service["env_file"]]
+        files = [
+            env_file if isinstance(env_file, str) else env_file["path"] for env_file in service["env_file"]
+        ]
         assert files == ["secrets/settings.env", f"secrets/{name}.env"]
         assert [volume for volume in service["volumes"] if "secrets" in volume] == [
             f"./secrets/tls:{CONTAINER_CA_FILE.removesuffix('/ca.pem')}:ro"
@@ -89,7 +93,9 @@ def test_each_process_gets_only_its_own_secrets() -> None:
 
 def test_compose_survives_a_reboot_builds_nothing_and_requires_no_variable() -> None:
     services = compose()["services"].values()
-    assert {one["restart"] for one in services if one.get("profiles") != ["jobs"]} == {"unless-stopped"}
+    assert {service["restart"] for service in services if service.get("profiles") != ["jobs"]} == {
+        "unless-stopped"
+    }
     assert not any("build" in service for service in services)
     assert ":?" not in WRITTEN["compose.yaml"], "Compose interpolates the services of every profile"
 

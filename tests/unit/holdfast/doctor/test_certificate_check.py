@@ -30,7 +30,7 @@ def examine(monkeypatch):
     def run(query, *pairs):
         with ExitStack() as stack:
             listeners = [stack.enter_context(socket.create_server((HOST, 0))) for _ in pairs]
-            hosts = ",".join(f"{HOST}:{one.getsockname()[1]}" for one in listeners) or HOST
+            hosts = ",".join(f"{HOST}:{listener.getsockname()[1]}" for listener in listeners) or HOST
             for listener, pair in zip(listeners, pairs, strict=True):
                 if pair is None:
                     listener.close()
@@ -68,7 +68,7 @@ def test_an_old_authority_counts_until_the_last_host_has_left_it(examine, tmp_pa
     (both := tmp_path / "both.pem").write_text(old.file.read_text() + new.file.read_text())
     [found] = examine(trusting(both), new.issue(HOST), old.issue(HOST, days=90))
     assert found.detail.startswith("the authority CN=old expires")
-    assert [one.level for one in examine(trusting(both), new.issue(HOST))] == ["ok"]
+    assert [finding.level for finding in examine(trusting(both), new.issue(HOST))] == ["ok"]
 
 
 def test_a_client_certificate_is_checked(examine, tmp_path):

@@ -35,7 +35,11 @@ def hangs() -> Iterator[Diagnosis]:
 @pytest.mark.system
 def test_failing_check_reports_one_line_and_hides_nothing() -> None:
     found = run_checks([DoctorCheck("broken", fails), DoctorCheck("fine", fine)], seconds=5)
-    assert [(one.name, one.ok) for one in found] == [("before", True), ("broken", False), ("fine", True)]
+    assert [(finding.name, finding.ok) for finding in found] == [
+        ("before", True),
+        ("broken", False),
+        ("fine", True),
+    ]
     assert found[1].detail == "the check failed: ValueError: a mistake"
     assert found[1].remedy
 
@@ -46,8 +50,8 @@ def test_looks_that_hang_take_no_longer_together_than_one() -> None:
     looks = [*(DoctorCheck(f"hangs {n}", hangs, "look there") for n in range(5)), DoctorCheck("fine", fine)]
     found = run_checks(looks, seconds=0.5)
     assert time.monotonic() - began < 5
-    assert [one.name for one in found if not one.ok] == [f"hangs {n}" for n in range(5)]
-    assert {one.remedy for one in found if not one.ok} == {"look there"}
+    assert [finding.name for finding in found if not finding.ok] == [f"hangs {n}" for n in range(5)]
+    assert {finding.remedy for finding in found if not finding.ok} == {"look there"}
     assert found[-1] == FINE
 
 
@@ -75,7 +79,7 @@ def test_a_check_whose_server_answers_may_pass_the_deadline_with_a_warning() -> 
 
     checks = [DoctorCheck("slow", slow, probe=probe_that(fine, fine, last)), DoctorCheck("fine", fine)]
     found = merge_by_name(run_checks(checks, seconds=2, seconds_if_slow=60))
-    assert [(one.level, one.detail) for one in found] == [
+    assert [(finding.level, finding.detail) for finding in found] == [
         ("warning", "up to date; slow: took over 2 s"),
         ("ok", FINE.detail),
     ]
@@ -103,7 +107,7 @@ def test_an_unfinished_check_is_an_error_that_tells_slow_from_down(answers, deta
 def test_a_server_that_answers_does_not_extend_the_wait_for_one_that_hangs() -> None:
     checks = [DoctorCheck("broker", hangs, probe=fine), DoctorCheck("database", hangs)]
     found = run_checks(checks, seconds=2, seconds_if_slow=60)
-    assert [one.detail for one in found if not one.ok] == [
+    assert [finding.detail for finding in found if not finding.ok] == [
         "unfinished after 2 s, although the server answers",
         "no answer within 2 s",
     ]
@@ -149,6 +153,6 @@ def test_each_check_is_listed_once_and_only_errors_fail(found, levels, last_line
     assert cli.main(["doctor", "--json"]) == exit_code
     report = json.loads(capsys.readouterr().out)
     assert report["ok"] is (exit_code == 0)
-    assert [(one["level"], one["ok"]) for one in report["checks"]] == [
-        (one, one != "error") for one in levels
+    assert [(check["level"], check["ok"]) for check in report["checks"]] == [
+        (level, level != "error") for level in levels
     ]

@@ -34,7 +34,7 @@ def errors_of(action):
         action()
     document = json.loads(raised.value.response().body)
     assert document["status"] == 400
-    return {one["field"]: one["detail"] for one in document["errors"]}
+    return {error["field"]: error["detail"] for error in document["errors"]}
 
 
 def a_request(query="", **headers):

@@ -96,7 +96,7 @@ def test_run_gives_each_copy_its_settings_restarts_it_and_stops_all(tmp_path):
     (tmp_path / "query.env").write_text("OWN=query\n")
     with running(tmp_path, "run", "relay", "query", "--scale", "relay=2") as process:
         seen = [next_event(process, "stand_in") for _ in range(3)]
-        assert {(one["OWN"], one["HOLDFAST_METRICS_PORT"]) for one in seen} == {
+        assert {(environment["OWN"], environment["HOLDFAST_METRICS_PORT"]) for environment in seen} == {
             ("relay", "9101"),
             ("relay", "9201"),
             ("query", None),
@@ -106,7 +106,7 @@ def test_run_gives_each_copy_its_settings_restarts_it_and_stops_all(tmp_path):
         assert seen[-1]["OWN"] == seen[0]["OWN"]
         process.terminate()
         assert process.wait(30) == 0
-    assert [one for one in seen if record_of(one["pid"])] == []
+    assert [environment for environment in seen if record_of(environment["pid"])] == []
 
 
 def test_run_stops_everything_if_one_process_is_misconfigured(tmp_path):

@@ -61,7 +61,7 @@ def test_every_reason_that_a_seller_can_get_has_words():
         for subject in ("passwords", "sellers", "withdrawals", "schedules")
         for file in (STATIC.parents[2] / "workers" / "payout" / subject).glob("*.py")
     )
-    assert [one for one in NEVER_FOR_SELLERS if f"Reason.{one.name}" in of_the_payout_worker] == []
+    assert [reason for reason in NEVER_FOR_SELLERS if f"Reason.{reason.name}" in of_the_payout_worker] == []
 
 
 def test_every_state_and_movement_has_words():
@@ -69,16 +69,16 @@ def test_every_state_and_movement_has_words():
     assert PAYOUT_STATES.keys() == set(get_args(WithdrawalStatusReported.model_fields["state"].annotation))
     states = {*PAYOUT_STATES.values(), "cooling_off", "not_verified"}
     wanted = {
-        *(f"hold.{one}" for one in HOLD_WAITS.values() if one),
+        *(f"hold.{wait}" for wait in HOLD_WAITS.values() if wait),
         *(f"frozen.{cause}" for cause in FreezeCause),
-        *(f"state.{one}{ending}" for one in states for ending in ("", "_help")),
-        *(f"bank.{one}" for one in BANK_PROBLEMS.values()),
-        *(f"schedule.waits.{one}" for one in RunWait),
-        *(f"movement.{one}" for one in MovementKind),
+        *(f"state.{state}{ending}" for state in states for ending in ("", "_help")),
+        *(f"bank.{problem}" for problem in BANK_PROBLEMS.values()),
+        *(f"schedule.waits.{wait}" for wait in RunWait),
+        *(f"movement.{kind}" for kind in MovementKind),
         *(f"deduction.{kind}" for kind in DeductionKind),
         *(
-            f"schedule.ended.{one}"
-            for one in set(ScheduleEnd) - {ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED}
+            f"schedule.ended.{end}"
+            for end in set(ScheduleEnd) - {ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED}
         ),
     }
     assert wanted - ENGLISH.keys() == set()
@@ -116,7 +116,7 @@ def test_the_scripts_and_the_catalogue_have_the_same_keys():
     groups = "|".join({key.partition(".")[0] for key in ENGLISH})
     named = set(re.findall(rf"""["']((?:{groups})\.[\w.]+)["']""", SOURCES)) - {"statement.csv"}
     assert named - ENGLISH.keys() == set()
-    built = [re.sub(r"\$\{.*?\}", r"\\w+", one) for one in re.findall(rf"`((?:{groups})\.[^`]+)`", SOURCES)]
+    built = [re.sub(r"\$\{.*?\}", r"\\w+", key) for key in re.findall(rf"`((?:{groups})\.[^`]+)`", SOURCES)]
     assert [key for key in ENGLISH.keys() - named if not re.fullmatch("|".join(built), key)] == []
 
 
