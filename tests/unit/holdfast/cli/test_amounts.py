@@ -97,7 +97,7 @@ def test_every_option_documented_as_minor_units_refuses_a_bare_decimal():
         assert f"'{option}'" in cli.run_command([*command.split(), f"{option}=25.00"]).message
 
 
-def test_a_proposals_effect_shows_formatted_amounts():
+def test_proposal_preview_shows_formatted_amounts():
     limits = {"currency": "JPY", "before": None, "after": {"per_day": 500, "per_hour": 3}}
     effect = [
         {"action": "claim_added", "subject": "a/s", "details": {"amount": 5, "currency": "EUR"}},

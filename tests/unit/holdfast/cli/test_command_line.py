@@ -1,4 +1,4 @@
-"""Exit codes and the one line on standard error, without any service."""
+"""Exit codes and one-line error messages of the command line, without any server."""
 
 import base64
 import functools
@@ -29,7 +29,7 @@ _NOWHERE = "127.0.0.1:1"
 
 @pytest.fixture(autouse=True)
 def _unreachable_services(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Settings that are valid but lead nowhere."""
+    """Valid settings that point to no running server."""
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", f"postgresql://holdfast:db-secret@{_NOWHERE}/holdfast")
     monkeypatch.setenv("HOLDFAST_BROKER_URL", f"amqp://holdfast:mq-secret@{_NOWHERE}/")
     monkeypatch.setenv("HOLDFAST_BANK_URL", f"http://{_NOWHERE}")
@@ -103,7 +103,7 @@ def a_public_key() -> str:
         ("quarantine", "list", "--limit", "0"),
     ],
 )
-def test_bad_usage_is_exit_2_and_one_line(run: Run, arguments: tuple[str, ...]) -> None:
+def test_bad_usage_exits_2_with_a_one_line_error(run: Run, arguments: tuple[str, ...]) -> None:
     exit_code, out, err = run(*arguments)
     assert exit_code == 2
     assert out == ""
@@ -115,22 +115,26 @@ _FILES = {
     name: str(Path(__file__).with_name(name))
     for name in ("account.json", "balances.csv", "received.csv", "statement.xml")
 }
-_TWO_NAMES = {
+_DUAL_CONTROL_ARGUMENTS = {
     name: [_FILES.get(word, word) for word in shlex.split(command.example)]
     for name, command in commands()
     if any("--second-operator" in parameter.opts for parameter in command.params)
 }
 
 
-def test_every_dual_control_command_is_covered_below() -> None:
-    assert set(_TWO_NAMES) == {current_name(name) for name, policy in all_policies().items() if policy.what}
+def test_same_name_cases_cover_every_dual_control_command() -> None:
+    assert set(_DUAL_CONTROL_ARGUMENTS) == {
+        current_name(name) for name, policy in all_policies().items() if policy.what
+    }
 
 
-@pytest.mark.parametrize("command", sorted(_TWO_NAMES))
+@pytest.mark.parametrize("command", sorted(_DUAL_CONTROL_ARGUMENTS))
 @pytest.mark.parametrize("second", ["anna", " anna ", "ANNA", "\uff21nna", "an\u200bna", "", "  ", "\u200b"])
-def test_one_person_is_not_two_however_the_name_is_written(run: Run, command: str, second: str) -> None:
-    """Refused before anything is asked of the database, which is nowhere."""
-    arguments = [*command.split(), *_TWO_NAMES[command], "--why=seen", "--operator= Anna"]
+def test_same_operator_under_another_spelling_is_refused_as_approver(
+    run: Run, command: str, second: str
+) -> None:
+    """The refusal comes before any query; the database is unreachable here."""
+    arguments = [*command.split(), *_DUAL_CONTROL_ARGUMENTS[command], "--why=seen", "--operator= Anna"]
     exit_code, out, err = run(*arguments, f"--second-operator={second}")
     assert exit_code == 2
     assert out == ""
@@ -146,14 +150,14 @@ def test_operator_name_is_required(run: Run, name: str) -> None:
     assert "--operator" in err
 
 
-def test_no_command_shows_the_help_and_is_exit_2(run: Run) -> None:
+def test_missing_command_shows_the_help_and_exits_2(run: Run) -> None:
     exit_code, out, err = run()
     assert exit_code == 2
     assert "balances" in out
     assert err == ""
 
 
-def test_help_is_exit_0(run: Run) -> None:
+def test_help_exits_0(run: Run) -> None:
     assert run("shop", "add", "--help")[0] == 0
 
 
@@ -189,7 +193,7 @@ def test_unavailable_server_exits_1_and_is_named_without_its_password(
         ("HOLDFAST_ENCRYPTION_KEY", ("migrate",)),
     ],
 )
-def test_a_missing_setting_is_exit_2_and_named(
+def test_missing_setting_exits_2_and_names_the_variable(
     run: Run, monkeypatch: pytest.MonkeyPatch, missing: str, arguments: tuple[str, ...]
 ) -> None:
     monkeypatch.delenv(missing)
@@ -199,7 +203,7 @@ def test_a_missing_setting_is_exit_2_and_named(
     assert err.count("\n") == 1
 
 
-def test_a_setting_that_is_not_needed_may_be_missing_or_wrong(
+def test_command_ignores_missing_or_invalid_settings_that_it_does_not_need(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("HOLDFAST_BROKER_URL")
@@ -208,7 +212,7 @@ def test_a_setting_that_is_not_needed_may_be_missing_or_wrong(
 
 
 def test_command_cannot_use_an_undeclared_resource() -> None:
-    """A stand-in must never be taken for the real thing, least of all the encryption key."""
+    """Otherwise a command could use a placeholder, such as a dummy encryption key, as if it were real."""
     environment = Environment(Resource.DATABASE)
     with pytest.raises(AssertionError, match="VAULT"):
         _ = environment.vault
@@ -216,7 +220,7 @@ def test_command_cannot_use_an_undeclared_resource() -> None:
         _ = environment.broker_url
 
 
-def test_production_refuses_a_short_day(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_production_refuses_a_shortened_protection_day(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", "2")
     exit_code, _, err = run("topology", "apply")
@@ -224,7 +228,7 @@ def test_production_refuses_a_short_day(run: Run, monkeypatch: pytest.MonkeyPatc
     assert "HOLDFAST_PROTECTION_DAY_SECONDS" in err
 
 
-def test_key_material_is_never_repeated(run: Run, tmp_path: Path) -> None:
+def test_error_about_an_invalid_key_does_not_print_the_key(run: Run, tmp_path: Path) -> None:
     secret = "whsec_" + base64.b64encode(b"far too short").decode()
     file = tmp_path / "secret"
     file.write_text(secret)
@@ -237,12 +241,12 @@ def test_key_material_is_never_repeated(run: Run, tmp_path: Path) -> None:
 def test_a_key_can_come_from_standard_input(run: Run, option: str) -> None:
     key = a_public_key() if option == "--ed25519" else "whsec_" + base64.b64encode(b"k" * 32).decode()
     exit_code, _, err = run("shop", "key", "add", "acme", "--scope", "orders", option, "-", stdin=key + "\n")
-    # It was read and is good: what is missing now is the database.
+    # The key was read and is valid, so the command fails only at the database.
     assert exit_code == 1
     assert "the database at" in err
 
 
-def test_a_mistake_of_ours_is_one_line_too(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unexpected_exception_is_reported_in_one_line(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("first line\nsecond line")
 
@@ -252,7 +256,9 @@ def test_a_mistake_of_ours_is_one_line_too(run: Run, monkeypatch: pytest.MonkeyP
     assert err == "holdfast: unexpected error: RuntimeError: first line\n"
 
 
-def test_doctor_reports_every_part_and_a_remedy_for_each(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_doctor_reports_every_component_with_a_remedy_for_each_failure(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("HOLDFAST_BANK_URL", f"http://{_NOWHERE}")
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", "rubbish")
     exit_code, out, err = run("doctor", "--json")
@@ -263,7 +269,7 @@ def test_doctor_reports_every_part_and_a_remedy_for_each(run: Run, monkeypatch: 
     assert "secret" not in out
 
 
-def test_doctor_fits_beside_something_else_and_cuts_no_name(
+def test_doctor_wraps_at_100_columns_without_splitting_names(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_BANK_URL", f"http://{_NOWHERE}")
@@ -289,29 +295,31 @@ def test_version_is_printed_without_a_command(run: Run) -> None:
         ("--seller", "s-1", "--shop=acme"),
     ],
 )
-def test_shop_and_seller_are_given_by_place_or_by_name(run: Run, named: tuple[str, ...]) -> None:
+def test_shop_and_seller_are_accepted_as_positional_arguments_or_options(
+    run: Run, named: tuple[str, ...]
+) -> None:
     exit_code, _, err = run("seller", "unlock", *named, "--why", "called back")
     assert exit_code == 1, "read, and only the database is missing"
     assert "the database at" in err, "read, and only the database is missing"
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected"),
     [
         (("claim", "add", "--amount", "10.50", "--currency", "EUR"), "10.50 EUR is 1050"),
         (("claim", "add", "--currency", "KWD", "--amount", "10,5"), "10.5 KWD is 10500"),
         (("seller", "limits", "acme", "--per-day", "10.50", "--currency", "JPY"), "JPY has 0 digits"),
     ],
 )
-def test_an_amount_with_a_point_is_answered_in_minor_units(
-    run: Run, arguments: tuple[str, ...], said: str
+def test_decimal_amount_is_refused_with_a_hint_about_minor_units(
+    run: Run, arguments: tuple[str, ...], expected: str
 ) -> None:
     exit_code, _, err = run(*arguments)
     assert exit_code == 2
-    assert said in err
+    assert expected in err
 
 
-def test_missing_settings_hint_at_those_of_what_make_up_has_started(
+def test_missing_setting_suggests_the_local_env_file_if_it_exists(
     run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -329,7 +337,7 @@ def test_missing_settings_hint_at_those_of_what_make_up_has_started(
         ("HOLDFAST_BROKER_URL", "amqp://a:b@nobody.invalid/", ("topology", "verify")),
     ],
 )
-def test_a_host_that_has_no_address_is_not_to_be_started(
+def test_unresolvable_host_advises_checking_the_url_not_starting_the_server(
     run: Run, monkeypatch: pytest.MonkeyPatch, variable: str, url: str, command: tuple[str, ...]
 ) -> None:
     monkeypatch.setenv(variable, url)
@@ -338,10 +346,10 @@ def test_a_host_that_has_no_address_is_not_to_be_started(
     assert "start it" not in err
 
 
-def test_help_ends_with_a_whole_call(run: Run) -> None:
+def test_help_shows_a_complete_example_command(run: Run) -> None:
     assert "holdfast seller unlock acme s-1 --why" in " ".join(run("seller", "unlock", "--help")[1].split())
 
 
-def test_audit_checks_have_names_of_their_own() -> None:
+def test_audit_check_names_are_unique() -> None:
     names = [check.name for check in CHECKS]
     assert len(names) == len(set(names))

@@ -40,22 +40,22 @@ _WITHOUT_A_FORM = {
 
 
 @pytest.mark.parametrize("name", ["ALWAYS", "IN_PRODUCTION", "CONDITIONAL", "TWO_CALLS"])
-def test_the_audit_lists_every_command(name):
+def test_audit_lists_every_dual_control_command(name):
     expected = {command for command, belongs_in in two_operator_commands().items() if belongs_in == name}
     assert set(getattr(audit, name)) == expected, (
         f"correct {name} in accounting/audit/invariants/operators.py"
     )
 
 
-def test_the_audit_knows_each_makers_action():
+def test_audit_and_policies_agree_on_each_makers_action():
     for name, (maker_action, _) in audit.TWO_CALLS.items():
         assert all_commands()[name].policy.second_call.maker_action == maker_action
 
 
-def test_every_command_has_a_text_for_its_button():
+def test_every_dual_control_command_has_a_button_label():
     assert [name for name in two_operator_commands() if not all_commands()[name].button] == []
 
 
-def test_every_command_has_a_form_or_is_listed_without_one():
+def test_every_dual_control_command_has_a_form_unless_exempted():
     missing = two_operator_commands().keys() - {form.kind.policy.name for form in FORMS.values()}
     assert missing == _WITHOUT_A_FORM, "give the command a `Form`, or list it here"

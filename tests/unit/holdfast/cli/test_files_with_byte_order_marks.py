@@ -25,23 +25,23 @@ def saved(request, tmp_path):
     return save
 
 
-def test_a_bank_profile(saved, tmp_path):
+def test_bank_profile_with_a_bom_is_read(saved, tmp_path):
     text = (CHECKOUT / "examples/banks/plain.toml").read_text(encoding="utf-8")
     (tmp_path / "plain").write_text(text, encoding="utf-8")
     assert read_profile(saved(text)) == read_profile(tmp_path / "plain")
 
 
-def test_broker_passwords(saved):
+def test_broker_password_files_with_a_bom_are_read(saved):
     assert read_password(str(saved(f"{PASSWORD}\n"))) == PASSWORD
     assert read_passwords(str(saved(f"ada:{PASSWORD}\n")), {"ada"}) == {"ada": PASSWORD}
 
 
-def test_a_key_set(saved):
+def test_key_set_with_a_bom_is_read(saved):
     key = {"kid": "k", "use": "sig"}
     assert read_keys(saved(json.dumps({"keys": [key]}))) == {"k": key}
 
 
-def test_an_sftp_password_and_key(saved):
+def test_sftp_password_and_key_with_a_bom_are_read(saved):
     key = asyncssh.generate_private_key("ssh-ed25519")
     terms = Sftp.model_construct(
         user="ada",

@@ -14,15 +14,15 @@ from tools.commands_page import commands
 COMMANDS = dict(commands())
 
 
-def find(words):
+def find(command_name):
     command = typer.main.get_command(cli.build_app())
-    for word in words.split():
+    for word in command_name.split():
         command = command.commands[word]
     return command
 
 
-def help_of(words, capsys):
-    assert cli.main([*words.split(), "--help"]) == 0
+def help_of(command_name, capsys):
+    assert cli.main([*command_name.split(), "--help"]) == 0
     return capsys.readouterr().out
 
 
@@ -67,7 +67,7 @@ def test_both_spellings_of_a_flag_set_the_stored_parameter(flag, paid):
     assert context.params["made"] is paid
 
 
-def test_help_cuts_no_name_at_80_columns_and_groups_long_lists(capsys, monkeypatch):
+def test_help_fits_80_columns_without_truncating_and_groups_long_option_lists(capsys, monkeypatch):
     monkeypatch.setattr("typer.rich_utils.MAX_WIDTH", 80)
     cut = []
     ungrouped = []
@@ -102,7 +102,7 @@ def test_the_top_level_help_is_grouped(capsys):
     assert "<bool>" not in shown
 
 
-def test_the_top_level_help_has_finances_daily_commands_together(capsys):
+def test_top_level_help_groups_the_daily_finance_commands(capsys):
     [panel] = re.findall(r"╭─ Daily finance work ─.*?╯", help_of("", capsys), re.DOTALL)
     listed = re.findall(r"^│ (\S+)", panel, re.MULTILINE)
     assert listed == ["console", "suspense", "reconcile", "safeguarding", "withdrawal", "proposal"]

@@ -25,7 +25,9 @@ from infra.documents import as_csv_text, csv_chunks, printable
         (0, "CNY", "0.00 CNY"),
     ],
 )
-def test_money_has_its_currencys_digits(amount_minor: int, currency: str, shown: str) -> None:
+def test_amounts_are_printed_with_their_currencys_decimal_places(
+    amount_minor: int, currency: str, shown: str
+) -> None:
     assert money(amount_minor, currency) == shown
 
 
@@ -46,7 +48,7 @@ def test_untrusted_text_cannot_move_the_cursor_or_forge_a_line() -> None:
     assert printable("a\x1b[2J\r\nb\u2028c\u202e") == r"a\x1b[2J\r\nb\u2028c\u202e"
 
 
-def test_a_table_shows_markup_as_it_is_and_cuts_no_id(capsys: pytest.CaptureFixture[str]) -> None:
+def test_table_prints_markup_literally_and_truncates_no_id(capsys: pytest.CaptureFixture[str]) -> None:
     id_ = "x" * 64
     print_table(("id", "amount#"), [(f"[red]{id_}", 1), (None, True)])
     out = capsys.readouterr().out
@@ -60,7 +62,7 @@ def test_titles_and_headers_are_not_markup(capsys: pytest.CaptureFixture[str], t
     assert capsys.readouterr().out.count(printable(text)) == 3
 
 
-def test_csv_has_no_formula_or_control_character_and_keeps_numbers() -> None:
+def test_csv_escapes_formulas_and_control_characters_but_not_numbers() -> None:
     row = ("=1+1", " @SUM(A1)", "-2", "\uff1d1", "\t=1", "a\r\n=b", "o-1", -250, None)
     _, written = csv.reader(as_csv_text(["c"] * len(row), [row]).splitlines())
     assert written == ["'=1+1", "' @SUM(A1)", "'-2", "'\uff1d1", r"\t=1", r"a\r\n=b", "o-1", "-250", ""]
@@ -92,7 +94,7 @@ def test_a_formula_after_a_separator_is_guarded(text, written):
     assert [*csv.reader(as_csv_text(["a"], [[text]]).splitlines())] == [["a"], [written]]
 
 
-def test_no_part_of_a_text_is_a_formula_wherever_a_spreadsheet_splits_it():
+def test_csv_has_no_formula_whichever_separator_a_spreadsheet_splits_at():
     rows = [["".join(text)] for text in product('a=,;\t\n "', repeat=4)]
     written = as_csv_text(["a"], rows)
     assert "".join(csv_chunks(["a"], rows)) == written

@@ -40,7 +40,7 @@ def test_closed_reader_is_not_reported_as_an_error(arguments: list[str]) -> None
 
 
 @pytest.mark.parametrize("arguments", [SHORT, LONG], ids=["short", "long"])
-def test_a_full_disk_is_one_line_and_exit_code_1(arguments: list[str]) -> None:
+def test_full_disk_exits_1_with_a_one_line_error(arguments: list[str]) -> None:
     with Path("/dev/full").open("wb") as full:
         exit_code, complaint = run_command(arguments, full.fileno())
     assert exit_code == 1

@@ -1,4 +1,4 @@
-"""A shell that asks what may come next gets commands, options, choices and types of events."""
+"""Shell completion offers commands, options, choices and event types."""
 
 import pytest
 from typer.testing import CliRunner
@@ -7,10 +7,10 @@ from holdfast.cli.app import build_app
 
 
 def _completions(shell: str, line: str) -> set[str]:
-    """Ask as the shell's own function does, which `holdfast --show-completion` prints."""
-    words = line.split(" ")
+    """Request completions as the function that `holdfast --show-completion` prints does."""
+    arguments = line.split(" ")
     asking = {
-        "bash": {"COMP_WORDS": line, "COMP_CWORD": str(len(words) - 1)},
+        "bash": {"COMP_WORDS": line, "COMP_CWORD": str(len(arguments) - 1)},
         "zsh": {"_TYPER_COMPLETE_ARGS": line},
         "fish": {"_TYPER_COMPLETE_ARGS": line, "_TYPER_COMPLETE_FISH_ACTION": "get-args"},
     }[shell]
@@ -22,13 +22,13 @@ def _completions(shell: str, line: str) -> set[str]:
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_commands_and_types_of_events_complete(shell: str) -> None:
+def test_commands_and_event_types_are_completed(shell: str) -> None:
     assert {"add", "list", "revoke"} <= _completions(shell, "holdfast shop key ")
     orders = _completions(shell, "holdfast contract schema order.")
     assert {"order.paid", "order.held"} <= orders
     assert "seller.enrolled" not in orders
 
 
-def test_options_and_their_choices_complete() -> None:
+def test_options_and_their_choices_are_completed() -> None:
     assert "--funding" in _completions("bash", "holdfast shop add acme --fu")
     assert _completions("bash", "holdfast shop add acme --funding ") == {"confirmed", "announced"}

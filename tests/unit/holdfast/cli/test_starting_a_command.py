@@ -16,7 +16,7 @@ def _printed_by(script: str) -> list[str]:
     return ran.stdout.splitlines()
 
 
-def test_the_version_imports_no_command() -> None:
+def test_version_option_imports_no_command() -> None:
     script = (
         "import sys; from holdfast.cli import app as cli; cli.main(['--version']);"
         " print('holdfast.cli.commands' in sys.modules)"
@@ -24,7 +24,7 @@ def test_the_version_imports_no_command() -> None:
     assert _printed_by(script)[-1] == "False"
 
 
-def test_the_process_ends_without_collecting_what_it_imported() -> None:
+def test_process_freezes_the_garbage_collector_before_exit() -> None:
     script = (
         "import atexit, gc, sys; atexit.register(lambda: print(gc.get_freeze_count() > 0));"
         " from holdfast.cli import app as cli; sys.argv[1:] = ['--version']; cli.main()"
@@ -32,7 +32,7 @@ def test_the_process_ends_without_collecting_what_it_imported() -> None:
     assert _printed_by(script)[-1] == "True"
 
 
-def test_balances_and_statements_build_no_tables() -> None:
+def test_balances_and_statement_commands_import_no_table_definitions() -> None:
     script = (
         "import sys; from holdfast.cli.app import build_app; build_app('balances'); build_app('statement');"
         " print('infra.postgres.tables' in sys.modules)"
@@ -40,7 +40,7 @@ def test_balances_and_statements_build_no_tables() -> None:
     assert _printed_by(script) == ["False"]
 
 
-def test_a_command_imports_no_other_subject() -> None:
+def test_command_imports_no_other_command_module() -> None:
     """Otherwise each would take as long to start as all of them together."""
     script = (
         "import sys; from holdfast.cli.app import build_app; build_app('balances');"
@@ -85,7 +85,7 @@ def test_a_command_imports_only_what_it_uses(line: str, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("command", cli._LIGHT)
-def test_a_subcommand_that_is_loaded_alone_equals_that_of_its_group(
+def test_lazily_loaded_subcommand_has_the_same_help_as_in_its_group(
     command: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = [*command.split(), "--help"]
@@ -112,7 +112,7 @@ def test_help_and_the_launcher_import_no_database_code(arguments: list[str]) -> 
     assert _printed_by(script)[-1] == "False"
 
 
-def test_the_help_from_stored_summaries_equals_that_of_the_commands(
+def test_help_from_stored_summaries_equals_help_from_loaded_commands(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     cli.build_app()(args=["--help"], prog_name="holdfast", standalone_mode=False)

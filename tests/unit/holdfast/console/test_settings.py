@@ -73,13 +73,13 @@ NAMED = {"IDENTITY_HEADER": "X-Forwarded-Email", "IDENTITIES": "ada@example.com=
         (PROXIED | NAMED | {"IDENTITIES": "ada@example.com=ada, Ada@example.com=ben"}, "has two logins"),
     ],
 )
-def test_identities_that_would_not_bind_a_login_are_refused(configure, variables, named):
+def test_incomplete_or_invalid_proxy_identity_settings_are_refused(configure, variables, named):
     with pytest.raises(SettingsError, match=named):
         read_identities(configure(variables))
     assert main() == 2
 
 
-def test_the_login_in_the_database_url_is_dropped(configure):
+def test_credentials_in_the_database_url_are_dropped(configure):
     fields = conninfo_of(configure({}).database_url)
     assert (fields["host"], fields["dbname"], fields["sslmode"]) == ("db.invalid", "books", "verify-full")
     assert not {"owner", "the-secret"} & {*fields.values()}

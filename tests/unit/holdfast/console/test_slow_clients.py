@@ -26,7 +26,7 @@ def is_closed(client):
     return True
 
 
-def test_half_a_request_is_disconnected_and_a_paused_download_is_not(monkeypatch, caplog):
+def test_incomplete_request_is_disconnected_but_a_paused_download_is_not(monkeypatch, caplog):
     monkeypatch.setattr(ReceiveTimeoutProtocol, "TRANSFER_SECONDS", 1.0)
     monkeypatch.setattr(app, "ROUTES", [*app.ROUTES, Route("/large", Response(b"x" * LARGE_BYTES))])
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", "postgresql://localhost/unused")

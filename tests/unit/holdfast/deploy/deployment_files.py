@@ -36,7 +36,7 @@ class Manifest:
 
     @property
     def is_kubernetes_own(self) -> bool:
-        """Whether Kubernetes itself defines it; else a tool or an extension does."""
+        """Whether the kind is built into Kubernetes, rather than defined by a tool or an extension."""
         group = str(self.document["apiVersion"]).partition("/")[0]
         return "." not in group or (group.endswith(".k8s.io") and not group.startswith("kustomize"))
 
@@ -80,7 +80,7 @@ def pod_of(manifest: Manifest) -> Document:
 
 
 def environment_of(container: Document) -> dict[str, object]:
-    """Return the variables that a container gets, from the settings' map and by name."""
+    """Return a container's variables, from both the settings' ConfigMap and its own `env`."""
     [settings] = of_kind("ConfigMap")
     given: dict[str, object] = dict(settings.document["data"])
     return given | {entry["name"]: entry.get("valueFrom") or entry["value"] for entry in container["env"]}
@@ -97,7 +97,7 @@ def prometheus_configuration() -> Document:
 
 
 class Unit:
-    """A systemd unit; a name may stand more than once."""
+    """A systemd unit, in which a key may appear more than once."""
 
     def __init__(self, text: str) -> None:
         self.text = text

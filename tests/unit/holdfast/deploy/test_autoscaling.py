@@ -1,4 +1,4 @@
-"""How many processes a pool has: by the length of its queues and by the age of what is in them."""
+"""Worker pools scale by the length of their queues and the age of their messages."""
 
 import re
 from pathlib import Path
@@ -34,7 +34,7 @@ _SCALED_OBJECT = {
                     "type": {"const": "prometheus"},
                     "name": {"type": "string"},
                     "metricType": {"enum": ["Value", "AverageValue"]},
-                    # KEDA takes text only, numbers too.
+                    # KEDA accepts only strings, even for numbers.
                     "metadata": {"type": "object", "additionalProperties": {"type": "string"}},
                 },
             },
@@ -43,10 +43,10 @@ _SCALED_OBJECT = {
 }
 
 
-def test_every_pool_may_lose_one_process_at_a_time_and_scales_by_its_own_queues() -> None:
+def test_pools_have_disruption_budgets_and_scale_by_their_own_queues() -> None:
     budgets = {m.name: m.document["spec"] for m in of_kind("PodDisruptionBudget")}
     scaled = {m.name: m.document["spec"] for m in of_kind("ScaledObject")}
-    # These are one process each; everybody else scales.
+    # These have a fixed number of replicas; all others scale.
     alone = {"exporter", "approvals", "bank", "console", "api", "sellers", "webhooks"}
     assert scaled.keys() == {f"holdfast-{name}" for name in NAMES if name not in alone}
     assert budgets.keys() == {f"holdfast-{name}" for name in NAMES}
@@ -93,7 +93,7 @@ def _assert_answer(query: str, series: dict[str, str], value: float, folder: Pat
 
 
 _PASSWORDS = 'rabbitmq_detailed_queue_messages_%s{queue="payout.password"}'
-_OF_STAGING = _PASSWORDS.replace("}", ',installation="staging"}')
+_STAGING_SERIES = _PASSWORDS.replace("}", ',installation="staging"}')
 _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
 
 
@@ -105,7 +105,7 @@ _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
         ("payout payout-password", {_PASSWORDS % "ready": "0x20", _PASSWORDS % "unacked": "90x20"}, 90),
         pytest.param(
             "payout payout-password",
-            {_OF_STAGING % "ready": "50000x20", _OF_STAGING % "unacked": "90x20"},
+            {_STAGING_SERIES % "ready": "50000x20", _STAGING_SERIES % "unacked": "90x20"},
             0,
             id="another installation's queue",
         ),
@@ -138,10 +138,10 @@ def test_triggers_measure_work_that_more_pods_would_help(trigger, series, value,
         ),
     ],
 )
-def test_payment_pool_grows_by_the_age_of_what_its_processes_take(
+def test_payment_pool_scales_by_message_age(
     waits: dict[str, str], age_seconds: float, tmp_path: Path
 ) -> None:
-    """The answer is a number in every case, also where no message came: none would be an error to KEDA."""
+    """The query returns a number even if no message came, because KEDA treats an empty result as an error."""
     bucket = "holdfast_inbound_wait_seconds_bucket"
     series = {
         f'{bucket}{{job="holdfast-payment",instance="{instance}",le="{le}"}}': values
@@ -151,7 +151,7 @@ def test_payment_pool_grows_by_the_age_of_what_its_processes_take(
     _assert_answer(_query("payment", "age"), series, age_seconds, tmp_path)
 
 
-def test_all_processes_at_once_fit_the_connections_that_the_file_counts_with() -> None:
+def test_autoscaling_file_states_the_database_connections_per_process() -> None:
     a_process = Settings.model_fields["database_pool_size"].default + 2
     text = WRITTEN["kubernetes/workers/autoscaling.yaml"]
     assert f"up to {a_process} database connections" in text

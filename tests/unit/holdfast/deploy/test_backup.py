@@ -30,7 +30,8 @@ def read_files(folder):
     return {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*") if path.is_file()}
 
 
-def test_the_option_only_adds_a_folder_so_copying_the_units_switches_nothing_on(tmp_path):
+def test_backup_option_only_adds_a_separate_backup_folder(tmp_path):
+    """Copying the systemd folder therefore does not enable backups."""
     assert write(tmp_path) == 0
     before = read_files(tmp_path / "deploy")
     assert [name for name in before if name.startswith(("backup/", "systemd/holdfast-backup"))] == []
@@ -60,18 +61,19 @@ def test_the_option_only_adds_a_folder_so_copying_the_units_switches_nothing_on(
         ("/mnt/backup", {"database_url": f"{LOCAL}%20box"}, "only letters, digits"),
     ],
 )
-def test_a_backup_that_would_not_protect_is_refused(tmp_path, capsys, storage, installation, expected):
+def test_unsafe_backup_configuration_is_refused(tmp_path, capsys, storage, installation, expected):
     assert write(tmp_path, "--backup-to", storage, **installation) == 2
     assert expected in " ".join(capsys.readouterr().err.split())
     assert not (tmp_path / "deploy").exists()
 
 
-def test_the_option_needs_the_installations_folder(tmp_path, capsys):
+def test_backup_option_requires_the_installations_folder(tmp_path, capsys):
     assert cli.main(["deploy", "write", str(tmp_path), "--backup-to", "/mnt/backup"]) == 2
     assert "needs --env-dir" in capsys.readouterr().err
 
 
-def test_the_secrets_include_keys_elsewhere_but_no_file_that_would_be_sent_again(tmp_path):
+def test_secrets_backup_includes_external_keys_and_excludes_outgoing_payment_files(tmp_path):
+    """A restored outgoing file would be sent to the bank again."""
     profile = PROFILE.replace('"hausbank.key" ', '"/etc/keys/bank.key" ')
     write(tmp_path, "--backup-to", "/mnt/backup", profile=profile.replace("/srv/hausbank/out", "out"))
     script = (tmp_path / "deploy/backup/holdfast-backup").read_text()
@@ -82,7 +84,7 @@ def test_the_secrets_include_keys_elsewhere_but_no_file_that_would_be_sent_again
 
 @pytest.mark.system
 @pytest.mark.parametrize("profile", [PROFILE, ""], ids=["connector", "none"])
-def test_the_script_is_valid_and_explains_itself(tmp_path, profile):
+def test_backup_script_prints_its_usage_without_arguments(tmp_path, profile):
     write(tmp_path, "--backup-to", "/mnt/backup", profile=profile)
     done = subprocess.run([tmp_path / "deploy/backup/holdfast-backup"], capture_output=True, check=False)
     assert done.returncode == 2, done.stderr
@@ -90,7 +92,7 @@ def test_the_script_is_valid_and_explains_itself(tmp_path, profile):
 
 
 @pytest.mark.system
-def test_a_payment_file_is_copied_only_to_a_mounted_storage_that_this_machine_owns(tmp_path):
+def test_payment_file_is_copied_only_to_mounted_storage_this_machine_owns(tmp_path):
     write(tmp_path, "--backup-to", "/mnt/backup")
     storage = tmp_path / "storage"
     state = tmp_path / "state"

@@ -61,7 +61,7 @@ def script(tmp_path):
     [("keep_done_days = 40", {"old and absent.xml"}), ("", set()), ("keep_done_days = 1", set())],
     ids=["set", "unset", "invalid"],
 )
-def test_the_storage_loses_only_statements_that_retention_may_have_deleted(script, setting, deleted):
+def test_backup_deletes_only_statements_past_retention_that_the_machine_lacks(script, setting, deleted):
     script.profile.write_text(f"{GERMAN}{setting}\n")
     ages_days = {"old and absent.xml": 40.1, "young and absent.xml": 39.9, "old and present.xml": 400}
     for name, age_days in ages_days.items():
@@ -86,7 +86,7 @@ def server(script):
         shutil.rmtree(server.folder, ignore_errors=True)
 
 
-def test_only_a_database_on_an_older_timeline_may_not_take_over(script, server):
+def test_storage_takeover_is_refused_only_for_an_older_database_timeline(script, server):
     archives = script.storage / "database/archive/holdfast"
     data_folder = Path(server.run("SHOW data_directory"))
 
@@ -113,7 +113,7 @@ def test_only_a_database_on_an_older_timeline_may_not_take_over(script, server):
     assert may_take_over(), "a major upgrade begins with timeline 1 again"
 
 
-def test_a_failed_write_leaves_no_cluster_file_that_the_next_run_would_keep(script):
+def test_failed_write_leaves_no_partial_cluster_file(script):
     cluster_file = script.folder / "cluster.conf"
     create = "sql() { echo /data; }; create_cluster_file"
     assert script.call(f"{_FULL_DISK}; {create}").returncode != 0
@@ -123,7 +123,7 @@ def test_a_failed_write_leaves_no_cluster_file_that_the_next_run_would_keep(scri
     assert stat.S_IMODE(cluster_file.stat().st_mode) == 0o640
 
 
-def test_a_good_backup_key_passes_with_the_age_of_debian_13(script):
+def test_valid_backup_key_is_accepted_with_debian_13s_age_program(script):
     # Like age 1.2, it refuses an output that is also an input.
     age = 'age() { [[ $* != *"-o /dev/null /dev/null" ]] && grep -q ^age1 "$2"; }'
     recipients = script.folder / "backup.recipients"
@@ -133,7 +133,7 @@ def test_a_good_backup_key_passes_with_the_age_of_debian_13(script):
     assert "public half" in script.call(f"{age}; require_recipients").stderr
 
 
-def test_a_failed_take_over_leaves_the_owner_as_it_was(script):
+def test_failed_storage_takeover_keeps_the_previous_owner(script):
     assert script.call("take_over").returncode == 0
     assert script.call(f"{_FULL_DISK}; take_over").returncode != 0
     assert script.call("require_owner").returncode == 0
@@ -142,7 +142,7 @@ def test_a_failed_take_over_leaves_the_owner_as_it_was(script):
         assert stat.S_IMODE(owner_file.stat().st_mode) == 0o644
 
 
-def test_a_failed_delivery_counts_until_one_succeeds(script):
+def test_alert_delivery_check_fails_until_a_later_delivery_succeeds(script):
     def is_delivering(*, attempts, failed, started=1):
         (script.folder / "metrics").write_text(
             f'alertmanager_notification_requests_failed_total{{integration="email"}} {failed}\n'

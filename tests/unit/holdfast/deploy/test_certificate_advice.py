@@ -41,7 +41,7 @@ def _as_strict_as_python_3_13(monkeypatch):
         ("no file", "name the certificate authority with --ca-file"),
     ],
 )
-def test_the_remedy_fits(connect, fault, remedy, tmp_path):
+def test_refused_certificate_is_reported_with_the_matching_remedy(connect, fault, remedy, tmp_path):
     ca = ThrowawayCa(tmp_path, "ca", has_key_usage=fault != "no key usage")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*ca.issue("other.invalid" if fault == "another name" else "127.0.0.1"))

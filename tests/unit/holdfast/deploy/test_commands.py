@@ -65,7 +65,9 @@ def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
         ({}, "--bank-profile text", "the bank's profile"),
     ],
 )
-def test_init_names_bad_input(variables, options, expected, tmp_path, monkeypatch, capsys):  # noqa: PLR0917
+def test_init_explains_bad_input(  # noqa: PLR0917
+    variables, options, expected, tmp_path, monkeypatch, capsys
+):
     valid = {
         "DATABASE_URL": "postgresql://a:hunter2@db.invalid/x?sslmode=verify-full",
         "BROKER_MANAGEMENT_URL": "https://a:hunter2@mq.invalid",
@@ -81,7 +83,7 @@ def test_init_names_bad_input(variables, options, expected, tmp_path, monkeypatc
     assert list(tmp_path.glob("out/*")) == []
 
 
-def test_a_process_inherits_the_administrators_hosts_and_none_of_the_credentials():
+def test_process_url_keeps_the_administrators_hosts_but_not_their_credentials():
     admin = "postgresql://adm:pw@db1,[::1]:6432/my%20db?target_session_attrs=read-write&sslkey=/k&passfile=/p"
     login = Login("a@b", "p/w?'")
     url = with_ca_file(with_login(admin, login), "/etc/my ca.pem")
@@ -97,7 +99,7 @@ def test_a_process_inherits_the_administrators_hosts_and_none_of_the_credentials
     assert "'" not in url
 
 
-def test_verifiers_are_salted_and_only_of_long_ascii_passwords():
+def test_password_verifiers_are_salted_and_require_long_ascii_passwords():
     first = make_verifier("a" * 16)
     second = make_verifier("a" * 16)
     assert is_verifier(first) is True
@@ -108,20 +110,18 @@ def test_verifiers_are_salted_and_only_of_long_ascii_passwords():
             make_verifier(password)
 
 
-def test_definitions_name_the_users_left_without_a_password(tmp_path, capsys):
+def test_topology_definitions_warn_of_users_without_a_password(tmp_path, capsys):
     users = [user.name for user in installation_users()]
     passwords = tmp_path / "passwords"
     for given, is_warned in ((users[:-2], True), (users, False)):
         passwords.write_text("".join(f"{name}:{'x' * 16}\n" for name in given))
         assert cli.main(["topology", "definitions", "--passwords-file", str(passwords)]) == 0
         warning = capsys.readouterr().err
-        assert [name for name in users if name in warning] == users[-2:] * is_warned
+        assert [name for name in users if name in warning] == (users[-2:] if is_warned else [])
 
 
 @pytest.mark.parametrize(("stored", "options"), [("development", []), ("production", ["--development"])])
-def test_init_never_takes_the_other_environment_from_the_folder(
-    stored, options, tmp_path, monkeypatch, capsys
-):
+def test_init_refuses_a_folder_of_the_other_environment(stored, options, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", "postgresql://a:b@db.invalid/x")
     monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", "http://a:b@mq.invalid")
     (tmp_path / "settings.env").write_text(f"HOLDFAST_ENVIRONMENT={stored}\n")
@@ -129,7 +129,8 @@ def test_init_never_takes_the_other_environment_from_the_folder(
     assert f"settings.env says {stored}" in capsys.readouterr().err
 
 
-def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_umask(tmp_path):
+def test_init_writes_complete_secrets_with_fixed_permissions_under_any_umask(tmp_path):
+    """The owner gets the bank's URL, and every user can read the CA certificate."""
     files = SecretFiles(tmp_path / "etc")
     addresses = Addresses("postgresql://db.invalid/holdfast", "amqps://mq.invalid/", "https://bank.invalid")
     add_missing_secrets(
@@ -167,13 +168,13 @@ def refusal_of_secrets(folder, in_use):
     return str(refused.value)
 
 
-def test_another_installations_broker_users_are_not_taken_for_lost_secrets(tmp_path):
+def test_another_installations_broker_users_are_not_mistaken_for_lost_secrets(tmp_path):
     refusal = refusal_of_secrets(tmp_path, InUse((), ["holdfast-operator"], has_schema=False))
     assert "another installation with the schema `public` uses this broker" in refusal
     assert "set HOLDFAST_DATABASE_SCHEMA" in refusal
 
 
-def test_a_new_password_is_advised_only_if_the_folder_has_the_keys(tmp_path):
+def test_password_reset_is_advised_only_if_the_folder_has_the_keys(tmp_path):
     in_use = InUse(["x_owner", "x_escrow_login"], ["holdfast-operator", "holdfast-escrow"], has_schema=True)
     assert "ALTER ROLE" not in refusal_of_secrets(tmp_path, in_use)
     (tmp_path / "set-up.env").write_text(
@@ -182,7 +183,7 @@ def test_a_new_password_is_advised_only_if_the_folder_has_the_keys(tmp_path):
     assert "`ALTER ROLE` or `rabbitmqctl change_password`" in refusal_of_secrets(tmp_path, in_use)
 
 
-def test_a_lost_key_of_the_seller_page_is_not_silently_replaced(tmp_path):
+def test_lost_seller_page_key_is_not_silently_replaced(tmp_path):
     def complete():
         files = SecretFiles(tmp_path)
         addresses = Addresses("postgresql://db.invalid/x", "amqps://mq.invalid/", "https://bank.invalid")

@@ -30,7 +30,7 @@ def per_process():
     return pool.size() + pool._max_overflow
 
 
-def test_patroni_allows_the_largest_scale_during_a_rolling_update():
+def test_patroni_allows_enough_connections_for_a_rolling_update_at_maximum_scale():
     scaled = {scaler.name: scaler.document["spec"]["maxReplicaCount"] for scaler in of_kind("ScaledObject")}
     pods = 0
     for workload in workloads().values():
@@ -40,7 +40,7 @@ def test_patroni_allows_the_largest_scale_during_a_rolling_update():
     assert pods * per_process() + OTHERS <= MAX_CONNECTIONS
 
 
-def test_the_manifests_and_the_manual_state_the_same_numbers():
+def test_manifests_and_manual_state_the_same_connection_limits():
     autoscaling = WRITTEN["kubernetes/workers/autoscaling.yaml"]
     for text in (autoscaling, (CHECKOUT / "docs/operate/kubernetes.md").read_text()):
         assert re.findall(r"max_connections = (\d+)", text) == [str(MAX_CONNECTIONS)]

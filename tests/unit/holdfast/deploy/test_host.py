@@ -62,7 +62,7 @@ def test_a_web_server_gets_its_key_as_a_credential(tmp_path):
 
 
 @pytest.mark.parametrize("process", ["sellers", "api", "payout"])
-def test_every_deployment_gives_the_pages_address_to(process, tmp_path):
+def test_every_deployment_passes_the_seller_pages_url_to_the_process(process, tmp_path):
     variable = "HOLDFAST_SELLERS_URL"
     url = "https://payouts.example.com"
     files = SecretFiles(tmp_path)
@@ -86,7 +86,7 @@ def test_behind_a_proxy_no_certificate_is_needed(tmp_path, proxy, is_public):
     files = SecretFiles(tmp_path)
     add_public_addresses(files, {"api": "https://escrow.example.com"}, proxy, is_host=True)
     assert files.added["api"].pop("HOLDFAST_API_PROXIES") == proxy
-    assert list(files.added["api"]) == ["HOLDFAST_API_ADDRESS"] * is_public
+    assert list(files.added["api"]) == (["HOLDFAST_API_ADDRESS"] if is_public else [])
 
 
 def test_the_connector_may_write_its_folders_and_rename_between_them(tmp_path):
@@ -101,7 +101,7 @@ def test_the_connector_may_write_its_folders_and_rename_between_them(tmp_path):
     ("folder", "expected"),
     [("/srv/hausbank/50% in", "must be an absolute path of"), ("/mnt/in", "inside one")],
 )
-def test_folders_that_a_unit_cannot_have_are_refused(tmp_path, folder, expected, capsys):
+def test_bank_folders_that_systemd_units_cannot_use_are_refused(tmp_path, folder, expected, capsys):
     with_profile(tmp_path, GERMAN.replace("/srv/hausbank/in", folder))
     assert cli.main(["deploy", "write", str(tmp_path / "deploy"), "--env-dir", str(tmp_path)]) == 2
     assert expected in capsys.readouterr().err
@@ -137,7 +137,7 @@ def write_from(tmp_path, monkeypatch, capsys):
 
 
 @pytest.mark.parametrize("environment", ["opt/0.9", "opt/current"])
-def test_the_units_start_the_environment_that_wrote_them(write_from, tmp_path, environment):
+def test_units_run_the_python_environment_that_wrote_them(write_from, tmp_path, environment):
     folder, printed = write_from(environment, "--env-dir", ".")
     assert folder == f"{tmp_path}/{environment}/bin"
     assert "warning" not in printed
@@ -154,19 +154,19 @@ def test_the_units_start_the_environment_that_wrote_them(write_from, tmp_path, e
         ("usr", "--env-dir .", "there is no"),
     ],
 )
-def test_otherwise_they_keep_the_default_and_the_command_says_so(write_from, environment, options, reason):
+def test_units_fall_back_to_the_default_environment_with_a_warning(write_from, environment, options, reason):
     folder, printed = write_from(environment, *options.split())
     assert folder == "/opt/holdfast/venv/bin"
     assert f"units start {folder}/holdfast" in printed, printed
     assert reason in printed, printed
 
 
-def test_libpq_may_look_into_a_units_home():
+def test_units_get_an_empty_home_that_libpq_can_search():
     assert {unit.one("Service", "ProtectHome") for unit in units().values()} == {"tmpfs"}
 
 
 @pytest.mark.parametrize("job", JOBS, ids=lambda job: job.name)
-def test_a_job_is_scheduled_everywhere_with_one_login_that_is_not_the_owners(job):
+def test_job_is_scheduled_on_every_platform_with_a_non_owner_login(job):
     command = " ".join(("holdfast", *job.arguments))
     login = job.login.name
     assert job.login.role in {"operator", "viewer"}
@@ -189,7 +189,7 @@ def test_a_job_is_scheduled_everywhere_with_one_login_that_is_not_the_owners(job
 @pytest.mark.parametrize(
     "zone", ["Europe/London", "Europe/Berlin", "Europe/Helsinki", "America/New_York", "America/Santiago"]
 )
-def test_no_clock_change_skips_a_job(zone):
+def test_daylight_saving_change_skips_no_job(zone):
     for job in JOBS:
         for hour in job.hours.split(","):
             first = datetime(2026, 1, 1, int(hour), job.minute, tzinfo=ZoneInfo(zone))
@@ -197,7 +197,7 @@ def test_no_clock_change_skips_a_job(zone):
                 assert run.astimezone(UTC).astimezone(run.tzinfo).hour == run.hour, (job.name, run)
 
 
-def test_a_stuck_job_ends_within_a_day_and_an_audit_may_take_longer():
+def test_every_job_except_the_audit_times_out_within_a_day():
     seconds = {
         cron_job.name: cron_job.document["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
         for cron_job in of_kind("CronJob")
@@ -211,7 +211,7 @@ def test_a_stuck_job_ends_within_a_day_and_an_audit_may_take_longer():
 
 
 @pytest.mark.parametrize("file", ["compose.yaml", "servers.yaml"])
-def test_every_containers_log_is_limited(file):
+def test_every_containers_log_size_is_limited(file):
     [document] = documents(file)
     for service in document["services"].values():
         assert service["logging"]["options"].keys() == {"max-size", "max-file"}

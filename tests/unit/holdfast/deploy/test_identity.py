@@ -29,7 +29,7 @@ def of_kind(kind):
     ]
 
 
-def test_every_resource_and_compose_project_is_the_installations_own():
+def test_namespaces_and_compose_projects_are_named_after_the_installation():
     places = {
         document["metadata"]["name" if document["kind"] == "Namespace" else "namespace"]
         for document in read("kubernetes/.+")
@@ -40,7 +40,7 @@ def test_every_resource_and_compose_project_is_the_installations_own():
     assert "--installation=2027" in servers["services"]["init"]["entrypoint"]
 
 
-def test_every_target_gets_the_label_and_only_its_own_queues():
+def test_scrape_targets_get_the_installation_label_and_its_virtual_host():
     for configuration in read("monitoring/prometheus.*yml"):
         for job in configuration["scrape_configs"]:
             labels = {
@@ -56,7 +56,7 @@ def test_every_target_gets_the_label_and_only_its_own_queues():
     assert queues["params"]["vhost"] == ["next"]
 
 
-def test_every_rule_and_trigger_reads_only_the_installation():
+def test_alert_rules_and_scaling_triggers_filter_by_installation():
     assert of_kind("PrometheusRule") == read("monitoring/alerts/.+")
     rules = [
         rule for spec in of_kind("PrometheusRule") for group in spec["groups"] for rule in group["rules"]
@@ -71,7 +71,7 @@ def test_every_rule_and_trigger_reads_only_the_installation():
             assert ('vhost="next"' in matchers) == name.startswith("rabbitmq_detailed_")
 
 
-def test_dashboards_open_with_the_installation():
+def test_dashboards_preselect_the_installation():
     variables = json.loads(NAMED["monitoring/dashboards/broker.json"])["templating"]["list"]
     assert [variable["current"].get("value") for variable in variables] == [None, "2027", "next"]
 
@@ -97,7 +97,7 @@ def secrets_folder(folder, name=None):
         (folder / "installation").write_bytes(name)
 
 
-def test_the_output_folder_takes_both_names_from_init_and_remembers_them(tmp_path, monkeypatch):
+def test_output_folder_remembers_the_installation_and_virtual_host_from_init(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     # As Windows PowerShell saves it.
     secrets_folder(tmp_path / "secrets", "2027\r\n".encode("utf-16"))
@@ -120,8 +120,8 @@ def test_an_unnamed_folder_gets_a_name_only_from_the_option(tmp_path, monkeypatc
     assert (tmp_path / "production" / "installation").read_text() == "staging\n"
 
 
-def test_a_folder_with_only_the_secrets_takes_their_name(tmp_path):
-    """As with Compose."""
+def test_folder_with_only_secrets_accepts_their_installation_name(tmp_path):
+    """A Compose deployment keeps its secrets inside the output folder."""
     secrets_folder(tmp_path / "secrets", b"staging\n")
     assert cli.main(["deploy", "write", str(tmp_path), "--env-dir", str(tmp_path / "secrets")]) == 0
 
@@ -140,7 +140,9 @@ def test_a_folder_with_only_the_secrets_takes_their_name(tmp_path):
         ("init --out emptied", "installation must hold the installation's name"),
     ],
 )
-def test_a_folder_never_becomes_another_installations(command, expected, tmp_path, monkeypatch, capsys):
+def test_folder_of_another_installation_is_refused_and_left_unchanged(
+    command, expected, tmp_path, monkeypatch, capsys
+):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", "postgresql://a:b@db.invalid/x")
     monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", "http://a:b@mq.invalid")

@@ -1,4 +1,4 @@
-"""The image is made of what is there, with the packages that the tests run with."""
+"""The Dockerfile copies only files that exist, and installs the package versions that the tests use."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ from holdfast.deploy.manifests import FILES
 CHECKOUT = Path(__file__).parents[4]
 
 
-def test_image_is_pinned_unprivileged_and_made_of_what_is_there() -> None:
+def test_image_is_pinned_unprivileged_and_copies_only_existing_files() -> None:
     text = (FILES / "Dockerfile").read_text()
     base = re.search(r"^ARG BASE=(\S+)$", text, re.MULTILINE)
     assert base is not None
@@ -31,8 +31,8 @@ def test_image_is_pinned_unprivileged_and_made_of_what_is_there() -> None:
     assert all((CHECKOUT / source).exists() for source in copied)
 
 
-def test_the_images_lock_pins_what_everybody_else_tests_with() -> None:
-    """The image has the packages of production, tracing and connector, as the test run has them."""
+def test_image_lock_pins_the_same_versions_as_the_test_lock() -> None:
+    """The image has the packages for production, tracing and the connector."""
 
     def pins(name: str) -> dict[str, str]:
         text = (CHECKOUT / name).read_text()

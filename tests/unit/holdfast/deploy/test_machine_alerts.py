@@ -29,12 +29,12 @@ def read_receiver(**settings):
     return receivers[configuration["route"]["receiver"]]
 
 
-def test_a_webhook_keeps_its_query():
+def test_alert_webhook_url_keeps_its_query_string():
     url = "https://pager.shop.test/hook?key=1&team=2#3"
     assert read_receiver(ALERT_WEBHOOK_URL=url) == {"webhook_configs": [{"url": url, "send_resolved": True}]}
 
 
-def test_a_relay_gets_its_login_as_written_and_only_over_tls():
+def test_smtp_relay_gets_its_credentials_unchanged_and_requires_tls():
     [[relay]] = read_receiver(**EMAIL).values()
     assert [relay[name] for name in ("to", "from", "smarthost", "auth_username", "auth_password")] == [
         *EMAIL.values()
@@ -50,5 +50,5 @@ def test_a_relay_gets_its_login_as_written_and_only_over_tls():
         ("https://[::1]:8443/", "[::1]:8443"),
     ],
 )
-def test_the_heartbeat_checks_the_webhooks_own_port(url, address):
+def test_heartbeat_checks_the_port_of_the_webhook_url(url, address):
     assert call('read_url_address "$URL"', URL=url) == f"{address}\n"

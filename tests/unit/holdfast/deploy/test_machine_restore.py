@@ -23,7 +23,7 @@ LOGS = {
 ARCHIVE_A_LOG = "touch $storage/database/archive/new"
 TOOK_OVER = "took over the storage"
 
-# What would change or examine the machine itself. `sleep` is the time in which the old machine may write.
+# Stubs for what would change or inspect the machine. During `sleep`, the old machine may write.
 _STAND_INS = """
 storage=$FOLDER/storage
 cluster_dir=$FOLDER/cluster
@@ -120,7 +120,7 @@ def restore(tmp_path):
         "rm $storage/secrets/1.tar.age",
     ],
 )
-def test_a_storage_that_changes_is_not_taken_over(restore, change):
+def test_storage_that_is_still_changing_is_not_taken_over(restore, change):
     done = restore.call(_UP_TO_THE_TAKE_OVER, typed="yes\nyes\n", meanwhile=change)
     assert done.returncode == 1
     assert "holdfast-machine rehearse" in done.stdout
@@ -128,7 +128,7 @@ def test_a_storage_that_changes_is_not_taken_over(restore, change):
     assert (restore.storage / MARKER).exists()
 
 
-def test_shut_it_out_takes_over_a_storage_that_changes(restore):
+def test_typing_shut_it_out_forces_takeover_of_a_changing_storage(restore):
     done = restore.call(_UP_TO_THE_TAKE_OVER, typed="shut it out\nno\n", meanwhile=ARCHIVE_A_LOG)
     assert TOOK_OVER in done.stdout
 
@@ -138,13 +138,13 @@ def test_shut_it_out_takes_over_a_storage_that_changes(restore):
     ["", "touch $storage/.partial-1; echo another > $storage/owner", "chmod 700 $storage/kept/*"],
     ids=["nothing", "owner", "rights"],
 )
-def test_a_dead_machines_storage_is_taken_over_whatever_its_clock(restore, change):
+def test_idle_storage_is_taken_over_despite_future_timestamps(restore, change):
     os.utime(restore.storage / MARKER, (2**32, 2**32))
     done = restore.call(_UP_TO_THE_TAKE_OVER, typed="no\n", meanwhile=change)
     assert TOOK_OVER in done.stdout
 
 
-def test_the_watch_outlasts_the_archive_timeout_by_half(restore):
+def test_storage_is_watched_for_one_and_a_half_archive_timeouts(restore):
     settings = (CHECKOUT / "holdfast/deploy/files/backup/postgresql.conf.j2").read_text()
     timeout_seconds = int(re.search(r"archive_timeout = (\d+)\n", settings)[1])
     watch_seconds = int(re.search(r"slept (\d+)", restore.call("require_quiet_storage").stdout)[1])
@@ -152,7 +152,7 @@ def test_the_watch_outlasts_the_archive_timeout_by_half(restore):
 
 
 @pytest.mark.parametrize("progress", [":", "mark_done take-over; remember owner $(cat $FOLDER/owner)"])
-def test_a_run_that_has_taken_over_does_not_watch_again(restore, progress):
+def test_resumed_restore_does_not_watch_a_storage_that_it_owns(restore, progress):
     write(restore.folder / "owner", "ours")
     write(restore.storage / "owner", "ours")
     done = restore.call(f"{progress}; {_UP_TO_THE_TAKE_OVER}", typed="no\n", meanwhile=ARCHIVE_A_LOG)
@@ -160,7 +160,7 @@ def test_a_run_that_has_taken_over_does_not_watch_again(restore, progress):
     assert TOOK_OVER in done.stdout
 
 
-def test_a_finished_restore_gives_the_way_back_from_a_wrong_no(restore):
+def test_finished_restore_prints_how_to_declare_data_loss_later(restore):
     progress = "remember restored_to 2026-11-23T14:05:00Z; mark_done finished"
     printed = restore.call(f"{progress}; main").stdout
     assert "holdfast recover declare --since 2026-11-23T14:05:00Z" in printed
@@ -176,7 +176,7 @@ def test_a_release_without_the_debit_finding_gets_a_warning(restore, has_finding
 
 
 @pytest.mark.parametrize("is_deleted", [True, False])
-def test_a_continued_restore_keeps_the_marker_only_if_the_storage_does(restore, is_deleted):
+def test_resumed_restore_keeps_the_marker_file_only_if_the_storage_does(restore, is_deleted):
     if is_deleted:
         (restore.storage / MARKER).unlink()
     done = restore.call("step() { :; }; restore_files")
@@ -184,12 +184,12 @@ def test_a_continued_restore_keeps_the_marker_only_if_the_storage_does(restore, 
     assert (restore.folder / MARKER).exists() != is_deleted
 
 
-def test_a_whole_newest_backup_is_restored_without_a_question(restore):
+def test_intact_newest_backup_is_restored_without_a_prompt(restore):
     assert restore.call("restore_base_backup").returncode == 0
     assert restore.read_restored_backup() == NEWEST
 
 
-def test_a_damaged_backup_is_named_and_the_older_one_offered(restore):
+def test_damaged_backup_is_reported_and_the_older_one_offered(restore):
     (restore.backups / NEWEST).unlink()
     done = restore.call("restore_base_backup", typed=f"{OLDER}\n")
     assert f"The backup {NEWEST} in" in done.stdout
@@ -199,7 +199,7 @@ def test_a_damaged_backup_is_named_and_the_older_one_offered(restore):
 
 
 @pytest.mark.parametrize("typed", ["", "yes", NEWEST])
-def test_only_an_older_backups_name_continues_the_restore(restore, typed):
+def test_restore_after_damage_stops_unless_an_older_backup_is_chosen(restore, typed):
     (restore.backups / NEWEST).unlink()
     done = restore.call("restore_base_backup", typed=f"{typed}\n")
     assert done.returncode == 1
@@ -216,7 +216,7 @@ def test_the_restore_stops_when_every_backup_is_damaged(restore):
 
 @pytest.mark.parametrize("log", LOGS[NEWEST])
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("?")], ids=["lost", "garbled"])
-def test_a_damaged_log_file_of_the_backup_is_named(restore, log, damage):
+def test_damaged_wal_file_of_the_backup_is_reported(restore, log, damage):
     damage(restore.find_log(log))
     done = restore.call("restore_base_backup", typed=f"{OLDER}\n")
     assert f"The log file {log} in" in done.stdout

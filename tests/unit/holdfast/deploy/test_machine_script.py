@@ -75,7 +75,7 @@ def edit_example(iban, *, bic="COLSDE33XXX"):
 
 
 @pytest.mark.parametrize(("debian", "postgres"), [("12", "15"), ("13", "17")])
-def test_each_debian_uses_the_cluster_of_its_own_postgresql(functions, debian, postgres):
+def test_each_debian_release_uses_its_own_postgresql_version(functions, debian, postgres):
     functions.use_system("debian", debian)
     unit, folder = functions.call("echo $cluster_unit $cluster_dir").stdout.split()
     assert unit == f"postgresql@{postgres}-main"
@@ -83,7 +83,7 @@ def test_each_debian_uses_the_cluster_of_its_own_postgresql(functions, debian, p
 
 
 @pytest.mark.parametrize(("name", "version"), [("debian", "11"), ("debian", ""), ("ubuntu", "13")])
-def test_another_system_is_refused(functions, name, version):
+def test_unsupported_operating_system_is_refused(functions, name, version):
     functions.use_system(name, version)
     done = functions.call(":")
     assert done.returncode == 1
@@ -96,7 +96,7 @@ def test_only_one_file_names_the_versions_of_postgresql():
     assert [path.name for path in files if version.search(path.read_text())] == ["system.sh"]
 
 
-def test_the_installed_rehearsal_has_the_systems_postgresql(functions):
+def test_installed_rehearsal_script_uses_the_systems_postgresql_version(functions):
     only_the_program = "write_file() { [[ $1 != */holdfast-rehearsal ]] || cat; }"
     printed = functions.call(f"{only_the_program}; install_rehearsal_units").stdout
     assert "\npostgres_version=17\n" in printed
@@ -119,7 +119,7 @@ def test_a_system_that_was_upgraded_in_place_is_refused(functions):
         ("13", [], "has no archive"),
     ],
 )
-def test_a_restore_on_the_wrong_system_names_the_right_one(functions, debian, archives, remedy):
+def test_restore_on_the_wrong_debian_release_names_the_right_one(functions, debian, archives, remedy):
     functions.use_system("debian", debian)
     done = functions.check_backup(*archives)
     assert done.returncode == 1
@@ -127,7 +127,7 @@ def test_a_restore_on_the_wrong_system_names_the_right_one(functions, debian, ar
 
 
 @pytest.mark.parametrize(("debian", "archive"), [("12", "15-1"), ("13", "17-1")])
-def test_a_restore_on_the_backups_system_is_accepted(functions, debian, archive):
+def test_restore_on_the_backups_debian_release_is_accepted(functions, debian, archive):
     functions.use_system("debian", debian)
     assert functions.check_backup(archive).returncode == 0
 
@@ -191,7 +191,7 @@ def test_the_examples_bic_is_refused_for_an_account_at_another_bank(functions):
     assert "the example's BIC" in done.stderr
 
 
-def test_one_account_at_the_examples_bank_does_not_excuse_another(functions):
+def test_example_bic_is_refused_if_any_account_is_at_another_bank(functions):
     second_account = f'[[accounts]]\nid = "{IBAN_AT_ANOTHER_BANK}"\nbic = "BYLADEM1001"\n'
     profile = edit_example(IBAN_AT_THE_EXAMPLES_BANK, bic="BYLADEM1001") + second_account
     assert "the example's BIC" in functions.check_profile(profile).stderr

@@ -1,4 +1,4 @@
-"""Manifests and the Compose file fit their schemas, and containers get what the code asks for."""
+"""Manifests and Compose files match their schemas, and containers get the settings that the code needs."""
 
 import re
 import subprocess
@@ -37,7 +37,7 @@ def containers() -> list[Any]:
 
 
 @pytest.mark.parametrize("version", KUBERNETES_VERSIONS)
-def test_manifests_fit_kubernetes_own_schemas(version: str) -> None:
+def test_manifests_match_the_kubernetes_schemas(version: str) -> None:
     own = [manifest for manifest in manifests() if manifest.is_kubernetes_own]
     assert {manifest.kind for manifest in own} >= {
         "Deployment",
@@ -50,16 +50,16 @@ def test_manifests_fit_kubernetes_own_schemas(version: str) -> None:
         kubernetes_validate.validate(manifest.document, version, strict=True)
 
 
-def test_a_misspelt_field_does_not_fit() -> None:
-    """A check that cannot fail proves nothing."""
+def test_misspelt_field_fails_schema_validation() -> None:
+    """Shows that the schema check above can fail."""
     [deployment, *_] = of_kind("Deployment")
-    spoilt = {**deployment.document, "spec": {**deployment.document["spec"], "replica": 2}}
+    misspelt = {**deployment.document, "spec": {**deployment.document["spec"], "replica": 2}}
     with pytest.raises(kubernetes_validate.ValidationError, match="replica"):
-        kubernetes_validate.validate(spoilt, KUBERNETES_VERSIONS[0], strict=True)
+        kubernetes_validate.validate(misspelt, KUBERNETES_VERSIONS[0], strict=True)
 
 
 @pytest.mark.system
-def test_compose_files_fit_the_compose_schema(tmp_path) -> None:
+def test_compose_files_match_the_compose_schema(tmp_path) -> None:
     files = [tmp_path / "compose.yaml", tmp_path / "servers.yaml"]
     for path in files:
         path.write_text(WRITTEN[path.name])
@@ -68,7 +68,7 @@ def test_compose_files_fit_the_compose_schema(tmp_path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_compose_broker_has_the_message_size_limit_that_verify_demands():
+def test_compose_broker_has_the_required_message_size_limit():
     assert f"-rabbit max_message_size {MAX_MESSAGE_BYTES}\n" in WRITTEN["servers.yaml"]
 
 
@@ -80,7 +80,7 @@ def test_every_kustomization_lists_all_files_of_its_folder() -> None:
         assert set(manifest.document["resources"]) == beside, manifest.path
 
 
-def test_the_top_kustomization_has_everything_but_the_finalizing_job_and_the_providers_example() -> None:
+def test_top_kustomization_omits_only_the_finalizing_job_and_fetch_example() -> None:
     [top] = documents("kubernetes/kustomization.yaml")
     folders = {manifest.path.parent.name for manifest in manifests()} - {"kubernetes"}
     assert folders ^ set(top["resources"]) == {"after-update", "fetch"}
@@ -115,7 +115,7 @@ def test_sync_waves_follow_the_upgrade_page() -> None:
     assert argo(migration, "hook-delete-policy") == "BeforeHookCreation"
 
 
-def test_pods_reach_a_resolver_that_is_no_pod_and_a_trace_collector() -> None:
+def test_network_policy_allows_any_dns_server_and_the_trace_collector() -> None:
     [policy] = [
         manifest.document["spec"] for manifest in of_kind("NetworkPolicy") if manifest.name == "holdfast"
     ]
@@ -128,7 +128,7 @@ def test_pods_reach_a_resolver_that_is_no_pod_and_a_trace_collector() -> None:
     assert peers["TCP", 4318] == policy["ingress"][0]["from"], "the namespace of the monitoring"
 
 
-def test_every_variable_is_a_setting() -> None:
+def test_every_container_variable_is_a_known_setting() -> None:
     known = {f"HOLDFAST_{name.upper()}" for name in Settings.model_fields}
     named = {
         (variable, name)
@@ -164,7 +164,7 @@ def test_secrets_come_by_reference_only(manifest: Manifest, container: dict[str,
 
 
 @pytest.mark.parametrize(("manifest", "container"), containers())
-def test_containers_are_confined(manifest: Manifest, container: dict[str, Any]) -> None:
+def test_containers_run_with_restricted_privileges(manifest: Manifest, container: dict[str, Any]) -> None:
     pod = pod_of(manifest)
     confined = container["securityContext"]
     assert pod["securityContext"]["runAsNonRoot"] is True
@@ -178,7 +178,7 @@ def test_containers_are_confined(manifest: Manifest, container: dict[str, Any]) 
 
 
 @pytest.mark.parametrize(("manifest", "container"), containers())
-def test_every_pod_has_the_certificate_authority_where_the_urls_name_it(manifest, container) -> None:
+def test_every_pod_mounts_the_ca_certificate_at_the_expected_path(manifest, container) -> None:
     mounted = {mount["mountPath"]: mount["name"] for mount in container["volumeMounts"]}
     volumes = {volume["name"]: volume for volume in pod_of(manifest)["volumes"]}
     assert volumes[mounted[CONTAINER_CA_FILE.removesuffix("/ca.pem")]]["configMap"]["name"] == "holdfast-ca"
@@ -203,7 +203,7 @@ def allows(direction, peers, pod, other, port) -> bool:
     )
 
 
-def test_exactly_the_processes_that_have_the_connectors_url_may_reach_it() -> None:
+def test_only_payout_and_approvals_pods_may_reach_the_bank_connector() -> None:
     pods = workloads()
     bank = pods.pop("bank")
     [service] = [

@@ -1,4 +1,4 @@
-"""Prometheus and Grafana find every process, under the names that rules and dashboards go by."""
+"""Prometheus and Grafana find every process, under the job names that rules and dashboards use."""
 
 import re
 from pathlib import Path
@@ -25,7 +25,7 @@ from tests.unit.infra.observability.metric_names import RABBITMQ_METRICS, names_
 from tests.unit.infra.observability.promtool import promtool
 from tools.metrics_page import registered_metrics
 
-# What of the Prometheus Operator's kinds is used; its own schemas are not at hand.
+# Schemas for the fields that we use of the Prometheus Operator's kinds; the official ones are not available.
 _POD_MONITOR = {
     "type": "object",
     "required": ["selector", "podMetricsEndpoints"],
@@ -82,7 +82,7 @@ _SCRAPE_CONFIG = {
 
 
 def test_prometheus_in_compose_scrapes_every_process_and_the_broker() -> None:
-    """prometheus.yml says where by names and ports; here they are those of the services."""
+    """The host names and ports in prometheus.yml must be those of the Compose services."""
     services = compose()["services"] | documents("servers.yaml")[0]["services"]
     scraped = {job["job_name"]: job for job in prometheus_configuration()["scrape_configs"]}
     for pool in NAMES:
@@ -103,7 +103,7 @@ def _published(service: dict[str, Any]) -> list[str]:
     return list(service.get("ports", []))
 
 
-def test_what_compose_mounts_is_there_and_where_the_programs_look(tmp_path: Path) -> None:
+def test_compose_mounts_existing_files_where_prometheus_and_grafana_expect_them(tmp_path: Path) -> None:
     write_files(tmp_path, image=DEFAULT_IMAGE, overwrite=False)
     services = compose()["services"]
     mounted = {
@@ -125,7 +125,7 @@ def test_what_compose_mounts_is_there_and_where_the_programs_look(tmp_path: Path
     assert source["url"] == f"http://prometheus:{services['prometheus']['ports'][0].rpartition(':')[2]}"
 
 
-def test_pods_are_scraped_under_the_names_that_rules_and_dashboards_go_by() -> None:
+def test_pods_are_scraped_under_the_same_job_names_as_in_compose() -> None:
     [monitor] = of_kind("PodMonitor")
     jsonschema.validate(monitor.document["spec"], _POD_MONITOR)
     [endpoint] = monitor.document["spec"]["podMetricsEndpoints"]
@@ -151,7 +151,7 @@ def test_pods_are_scraped_under_the_names_that_rules_and_dashboards_go_by() -> N
 
 
 @pytest.mark.system
-def test_rules_for_kubernetes_are_the_alerts_word_for_word(tmp_path: Path) -> None:
+def test_kubernetes_rules_are_identical_to_the_alert_files(tmp_path: Path) -> None:
     alerts = {f"holdfast-{alert.stem}": yaml.safe_load(alert.read_text()) for alert in ALERTS}
     rules = of_kind("PrometheusRule")
     assert {rule.name: rule.document["spec"] for rule in rules} == alerts
@@ -183,7 +183,7 @@ def test_an_alert_fires_when_a_process_has_no_target() -> None:
     assert absent == set(NAMES) - {"console", "api", "sellers", "webhooks"}
 
 
-def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
+def test_every_metric_in_an_alert_comes_from_a_scraped_job() -> None:
     """The sections of docs/reference/metrics.md say which process serves a metric."""
     page = (Path(__file__).parents[4] / "docs/reference/metrics.md").read_text()
     sections = dict(re.findall(r"^## (.+?)\n(.*?)(?=^#|\Z)", page, re.MULTILINE | re.DOTALL))

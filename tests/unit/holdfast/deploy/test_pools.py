@@ -25,7 +25,7 @@ from tests.unit.holdfast.deploy.deployment_files import (
 from tools import process_files
 from workers.runtime.tracing import FLUSH_SECONDS
 
-# A process may take so long to end: what it has in hand, then its connections one after another.
+# The longest shutdown: a process drains its current work, and then closes its connections in turn.
 LONGEST_END_SECONDS = (
     Settings.model_fields["drain_seconds"].default
     + supervisor.CLOSE_SECONDS
@@ -57,7 +57,7 @@ def test_generated_files_list_every_process():
     assert stale == [], "run `make contract`"
 
 
-def test_a_new_entry_reaches_the_procfile_the_alerts_and_the_dashboards():
+def test_new_process_appears_in_the_procfile_alerts_and_dashboards():
     new = replace(PROCESSES["query"], name="extra")
     files = {path.name: text for path, text in process_files.render({**PROCESSES, "extra": new}).items()}
     assert files["Procfile"].endswith("extra: holdfast worker extra\n")
@@ -69,7 +69,7 @@ def test_a_new_entry_reaches_the_procfile_the_alerts_and_the_dashboards():
 
 
 def test_each_process_gets_only_its_own_secrets() -> None:
-    """Whoever takes over one process must not find what opens the others."""
+    """An attacker who compromises one process must not get the credentials of the others."""
     named = {
         manifest.name: {
             reference["secretKeyRef"]["name"]
@@ -111,7 +111,7 @@ def test_named_volumes_are_writable_by_the_images_user() -> None:
     )
 
 
-def test_the_hash_chain_is_exported_to_a_disk_that_lasts() -> None:
+def test_hash_chain_is_exported_to_a_persistent_volume() -> None:
     variable = "HOLDFAST_CHAIN_EXPORT_FOLDER"
     unit = units()["relay"]
     service = compose()["services"]["relay"]
@@ -127,7 +127,7 @@ def test_the_hash_chain_is_exported_to_a_disk_that_lasts() -> None:
     assert pod_of(relay)["securityContext"]["fsGroup"] == 10001
 
 
-def test_one_connector_runs_and_keeps_its_payment_files() -> None:
+def test_connector_has_one_replica_and_a_volume_for_payment_files() -> None:
     bank = workloads()["bank"]
     assert (bank.kind, bank.document["spec"]["replicas"]) == ("StatefulSet", 1)
     assert {"name": "kept", "mountPath": "/bank/kept"} in pod_of(bank)["containers"][0]["volumeMounts"]
@@ -136,7 +136,7 @@ def test_one_connector_runs_and_keeps_its_payment_files() -> None:
 
 
 @pytest.mark.parametrize("pool", NAMES)
-def test_a_process_may_end_in_its_own_time_before_it_is_killed(pool: str) -> None:
+def test_termination_grace_period_exceeds_the_longest_shutdown(pool: str) -> None:
     deployment = workloads()[pool]
     compose_seconds = int(compose()["services"][pool]["stop_grace_period"].removesuffix("s"))
     pause = pod_of(deployment)["containers"][0].get("lifecycle", {}).get("preStop")
@@ -152,7 +152,7 @@ def test_a_process_may_end_in_its_own_time_before_it_is_killed(pool: str) -> Non
 
 
 @pytest.mark.parametrize("pool", NAMES)
-def test_probes_ask_what_the_process_answers(pool: str) -> None:
+def test_probes_use_the_health_paths_and_the_metrics_port(pool: str) -> None:
     deployment = workloads()[pool]
     [container] = pod_of(deployment)["containers"]
     given = environment_of(container)
@@ -178,7 +178,7 @@ def test_probes_ask_what_the_process_answers(pool: str) -> None:
 
 
 @pytest.mark.parametrize("pool", NAMES)
-def test_units_read_their_own_files_and_stay_down_after_a_wrong_setting(pool: str) -> None:
+def test_units_read_their_own_env_files_and_stay_down_if_misconfigured(pool: str) -> None:
     unit = units()[pool]
     assert unit.one("Service", "RestartPreventExitStatus") == "2", "a wrong setting does not fix itself"
     assert unit.all("Service", "EnvironmentFile") == [

@@ -15,7 +15,7 @@ def plan_secrets(folder):
     return files
 
 
-def test_all_share_the_connectors_password_after_only_the_first_file_was_written(tmp_path):
+def test_resumed_init_gives_all_processes_the_same_connector_password(tmp_path):
     plan_secrets(tmp_path).write(SET_UP.name)
 
     files = plan_secrets(tmp_path)

@@ -1,4 +1,4 @@
-"""Without a failed attempt, `doctor` tells a hung or slow archiver from an idle or busy one."""
+"""`doctor` distinguishes a hung or slow WAL archiver from an idle or busy one, without a failed attempt."""
 
 import pytest
 
@@ -16,7 +16,7 @@ from holdfast.doctor.backups import diagnose_archiving
     ],
     ids=["idle", "first segment after a quiet day", "burst", "hangs", "too slow"],
 )
-def test_a_backlog_is_an_error_only_where_a_backup_is_expected(age_seconds, waiting_mib, problem):
+def test_wal_backlog_is_an_error_only_if_backups_are_expected(age_seconds, waiting_mib, problem):
     facts = {"fails": False, "age_seconds": age_seconds, "waiting_bytes": waiting_mib << 20}
     ours, theirs = (diagnose_archiving(**facts, is_expected=is_expected) for is_expected in (True, False))
     assert (ours.level, theirs.level) == (("error", "warning") if problem else ("ok", "ok"))

@@ -56,13 +56,15 @@ def trusting(file):
         (10, 11, "warning: the authority CN=ca expires on "),
     ],
 )
-def test_the_warning_comes_ten_days_ahead(examine, tmp_path, authority_days, server_days, expected):
+def test_expiring_certificate_is_a_warning_ten_days_ahead(
+    examine, tmp_path, authority_days, server_days, expected
+):
     ca = ThrowawayCa(tmp_path, "ca", days=authority_days)
     [found] = examine(trusting(ca.file), ca.issue(HOST, days=server_days))
     assert f"{found.level}: {found.detail}".startswith(expected)
 
 
-def test_an_old_authority_counts_until_the_last_host_has_left_it(examine, tmp_path):
+def test_expiring_ca_is_reported_while_any_host_still_uses_it(examine, tmp_path):
     old = ThrowawayCa(tmp_path, "old")
     new = ThrowawayCa(tmp_path, "new", days=90)
     (both := tmp_path / "both.pem").write_text(old.file.read_text() + new.file.read_text())
@@ -78,7 +80,7 @@ def test_a_client_certificate_is_checked(examine, tmp_path):
     assert found.detail.startswith(f"the certificate of the database login in {client} expires")
 
 
-def test_a_host_that_is_down_or_refused_is_a_warning(examine, tmp_path):
+def test_unreachable_host_or_untrusted_certificate_is_a_warning(examine, tmp_path):
     ca = ThrowawayCa(tmp_path, "ca", days=90)
     other = ThrowawayCa(tmp_path, "other", days=90)
     refused, down = examine(trusting(ca.file), other.issue(HOST), None)
@@ -88,5 +90,5 @@ def test_a_host_that_is_down_or_refused_is_a_warning(examine, tmp_path):
 
 
 @pytest.mark.parametrize("query", ["", "sslmode=require"])
-def test_a_certificate_that_nobody_verifies_is_not_checked(examine, query):
+def test_certificate_is_not_checked_if_the_url_does_not_verify_it(examine, query):
     assert examine(query) == []

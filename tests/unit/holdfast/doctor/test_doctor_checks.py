@@ -33,7 +33,7 @@ def hangs() -> Iterator[Diagnosis]:
 
 
 @pytest.mark.system
-def test_failing_check_reports_one_line_and_hides_nothing() -> None:
+def test_failing_check_reports_one_line_and_hides_no_other_result() -> None:
     found = run_checks([DoctorCheck("broken", fails), DoctorCheck("fine", fine)], seconds=5)
     assert [(finding.name, finding.ok) for finding in found] == [
         ("before", True),
@@ -45,10 +45,10 @@ def test_failing_check_reports_one_line_and_hides_nothing() -> None:
 
 
 @pytest.mark.system
-def test_looks_that_hang_take_no_longer_together_than_one() -> None:
+def test_hanging_checks_time_out_concurrently() -> None:
     began = time.monotonic()
-    looks = [*(DoctorCheck(f"hangs {n}", hangs, "look there") for n in range(5)), DoctorCheck("fine", fine)]
-    found = run_checks(looks, seconds=0.5)
+    checks = [*(DoctorCheck(f"hangs {n}", hangs, "look there") for n in range(5)), DoctorCheck("fine", fine)]
+    found = run_checks(checks, seconds=0.5)
     assert time.monotonic() - began < 5
     assert [finding.name for finding in found if not finding.ok] == [f"hangs {n}" for n in range(5)]
     assert {finding.remedy for finding in found if not finding.ok} == {"look there"}
@@ -66,7 +66,7 @@ def probe_that(*answers):
 
 
 @pytest.mark.system
-def test_a_check_whose_server_answers_may_pass_the_deadline_with_a_warning() -> None:
+def test_slow_check_of_a_responsive_server_finishes_with_a_warning() -> None:
     may_end = threading.Event()
 
     def slow():
@@ -95,7 +95,7 @@ def test_a_check_whose_server_answers_may_pass_the_deadline_with_a_warning() -> 
         ([fine], "unfinished after 5 s, although the server answers"),
     ],
 )
-def test_an_unfinished_check_is_an_error_that_tells_slow_from_down(answers, detail) -> None:
+def test_timed_out_check_distinguishes_a_slow_server_from_a_dead_one(answers, detail) -> None:
     found = run_checks(
         [DoctorCheck("broker", hangs, probe=probe_that(*answers))], seconds=3, seconds_if_slow=5
     )
@@ -104,7 +104,7 @@ def test_an_unfinished_check_is_an_error_that_tells_slow_from_down(answers, deta
 
 
 @pytest.mark.system
-def test_a_server_that_answers_does_not_extend_the_wait_for_one_that_hangs() -> None:
+def test_responsive_server_does_not_extend_the_timeout_of_a_hanging_one() -> None:
     checks = [DoctorCheck("broker", hangs, probe=fine), DoctorCheck("database", hangs)]
     found = run_checks(checks, seconds=2, seconds_if_slow=60)
     assert [finding.detail for finding in found if not finding.ok] == [
@@ -114,8 +114,8 @@ def test_a_server_that_answers_does_not_extend_the_wait_for_one_that_hangs() -> 
 
 
 @pytest.mark.system
-def test_the_process_ends_without_a_shutdown_that_could_crash_an_abandoned_check():
-    """The exit handler stands in for OpenSSL's, which crashes only now and then."""
+def test_doctor_skips_exit_handlers_after_abandoning_a_check():
+    """The exit handler stands in for OpenSSL's, which sometimes crashes while a check is still running."""
     script = """if True:
         import atexit, os, sys, threading
         from holdfast.cli.app import main

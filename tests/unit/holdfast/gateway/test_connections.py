@@ -68,7 +68,7 @@ def is_served(client):
 @pytest.mark.parametrize(
     "sent", [b"", GET[:-2], b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nhalf", GET + GET[:5]]
 )
-def test_a_client_that_does_not_finish_its_request_is_disconnected(server, sent):
+def test_client_with_an_unfinished_request_is_disconnected(server, sent):
     client = server.connect()
     client.sendall(sent)
     assert bytes_until_closed(client) < 200
@@ -89,7 +89,7 @@ def test_a_client_that_trickles_its_headers_is_disconnected(server):
 
 
 @pytest.mark.system
-def test_a_slow_answer_and_an_idle_connection_outlast_the_limit_but_a_slow_reader_does_not(server):
+def test_transfer_timeout_closes_slow_readers_but_not_idle_or_waiting_connections(server):
     reader = server.connect()
     waiting = server.connect()
     idle = server.connect()
@@ -108,7 +108,7 @@ def test_a_slow_answer_and_an_idle_connection_outlast_the_limit_but_a_slow_reade
 
 
 @pytest.mark.system
-def test_at_the_limit_the_longest_idle_connection_makes_room(server):
+def test_longest_idle_connection_is_closed_at_the_connection_limit(server):
     busy = server.connect()
     busy.sendall(GET.replace(b"/ ", b"/slow "))
     assert server.handling.wait(30)
@@ -122,7 +122,7 @@ def test_at_the_limit_the_longest_idle_connection_makes_room(server):
     assert is_served(clients[1]) is True
 
 
-def test_unverified_bodies_share_a_budget_that_each_gives_back():
+def test_unverified_bodies_share_a_memory_budget_and_release_it():
     bodies = SignedBodies()
     for _ in range(2):
         with bodies.one() as first:

@@ -1,4 +1,4 @@
-"""A request's first poll comes when its answer is likely to be there."""
+"""The API first polls for a request's answer when that is likely to be ready."""
 
 from holdfast.gateway.answers import FirstPause
 
@@ -9,7 +9,7 @@ def settle(pause, answer_seconds):
     return pause.seconds
 
 
-def test_the_first_pause_follows_the_time_that_answers_take_and_is_bounded():
+def test_first_poll_delay_tracks_response_times_within_limits():
     pause = FirstPause()
     assert 0.018 < settle(pause, 0.020) < 0.022
     assert settle(pause, 60.0) == 0.05

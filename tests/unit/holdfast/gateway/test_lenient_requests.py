@@ -42,14 +42,14 @@ def a_request(query="", **headers):
     return Request({"type": "http", "headers": pairs, "query_string": query.encode()})
 
 
-def test_an_order_in_ordinary_spellings_is_signed_as_the_strict_one():
+def test_order_with_lenient_formats_is_signed_in_canonical_form():
     loose = ORDER | {"order_id": 17, "buyer_id": 4, "currency": "eur", "paid_at": "2026-11-23T08:00:00+0000"}
     loose |= {"protection_days": None, "splits": [{"seller_id": 9, "amount": 1250, "fee": None}]}
     assert json.loads(signed(loose).message.body)["data"] == ORDER
     assert signed(loose).events[0].content_hash == signed(ORDER).events[0].content_hash
 
 
-def test_a_reason_of_two_lines_becomes_one():
+def test_line_break_in_a_dispute_reason_becomes_a_space():
     dispute = {"dispute_id": 1, "order_id": 17, "reason": "It broke.\r\nTwice.", "seller_ids": [9]}
     assert json.loads(signed(dispute, "dispute.opened").message.body)["data"] == {
         "dispute_id": "1",
@@ -70,11 +70,11 @@ def test_a_reason_of_two_lines_becomes_one():
         ("colour", None),
     ],
 )
-def test_nothing_is_guessed(field, value):
+def test_ambiguous_or_mistyped_field_is_refused(field, value):
     assert errors_of(lambda: signed(ORDER | {"buyer_id": 4, field: value})).keys() == {field}
 
 
-def test_a_duplicate_key_is_not_rewritten_away():
+def test_duplicate_json_key_is_refused_despite_normalization():
     body = json.dumps(ORDER | {"currency": "eur"})[:-1] + ', "amount": 1250}'
     assert errors_of(lambda: signed(body.encode())).keys() == {"amount"}
 
@@ -87,14 +87,14 @@ def test_all_invalid_fields_are_listed_without_their_values():
     assert errors_of(lambda: signed(ORDER | {"amount": 1})).keys() == {"splits"}
 
 
-def test_query_parameters_are_read_in_the_same_way():
+def test_query_parameters_accept_lenient_formats_and_list_all_errors():
     query = read_query(a_request("from=2026-11-23T09:00:00%2B0100"), OrdersQuery)
     assert query.from_ == datetime(2026, 11, 23, 8, tzinfo=UTC)
     errors = errors_of(lambda: read_query(a_request("state=gone&limit=0&to=today"), OrdersQuery))
     assert errors.keys() == {"state", "limit", "to"}
 
 
-def test_an_idempotency_key_that_is_too_long_for_an_event_id_is_hashed():
+def test_idempotency_key_too_long_for_an_event_id_is_hashed():
     assert read_event_id(a_request(idempotency_key="k" * 64)) == "k" * 64
     assert read_event_id(a_request(idempotency_key="k" * 255)) == hashlib.sha256(b"k" * 255).hexdigest()
     with pytest.raises(Problem, match="255"):

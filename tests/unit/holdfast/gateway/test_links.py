@@ -28,7 +28,7 @@ def respond(now):
     return respond_with_link([], progress, progress, page_url=page_url, token="T", now=now)
 
 
-def test_a_link_is_not_handed_out_again_once_it_has_expired():
+def test_expired_link_is_not_returned_for_a_repeated_request():
     assert json.loads(respond(EXPIRY - timedelta(seconds=1)).body)["url"] == "https://payouts.example.com/#T"
     with pytest.raises(Problem, match="expired at 2026-11-23T08:30:00Z; ask again with a new one"):
         respond(EXPIRY)

@@ -43,7 +43,7 @@ def request(client):
     return client
 
 
-def test_a_renewed_certificate_is_served_once_its_key_is_there_too(tmp_path):
+def test_renewed_certificate_is_served_once_its_key_is_also_present(tmp_path):
     old = ThrowawayCa(tmp_path, "old")
     new = ThrowawayCa(tmp_path, "new")
     (certificate, key) = old.issue("127.0.0.1")
@@ -61,7 +61,7 @@ def test_a_renewed_certificate_is_served_once_its_key_is_there_too(tmp_path):
         assert remaining == pytest.approx(86_400, abs=3_600)
 
 
-def test_an_unusable_file_is_named(tmp_path):
+def test_error_names_the_unusable_certificate_or_key_file(tmp_path):
     certificate, key = ThrowawayCa(tmp_path, "ca").issue("a")
     _, other_key = ThrowawayCa(tmp_path, "other").issue("a")
     for files, expected in (

@@ -66,7 +66,7 @@ def next_event(process, name):
     return next(line for line in map(json.loads, process.stdout) if line["event"] == name)
 
 
-def test_worker_keeps_the_process_id_and_gets_only_its_own_file(tmp_path):
+def test_worker_keeps_the_pid_and_reads_no_other_workers_env_file(tmp_path):
     (tmp_path / "settings.env").write_text("SHARED=all\nOWN=overridden\n")
     (tmp_path / "relay.env").write_text("# a comment\nOWN='a $secret # with spaces'\n")
     (tmp_path / "query.env").write_text("SHARED=leaked\n")
@@ -91,7 +91,7 @@ def test_optional_worker_idles_until_it_is_stopped(tmp_path):
         assert process.wait(30) == 0
 
 
-def test_run_gives_each_copy_its_settings_restarts_it_and_stops_all(tmp_path):
+def test_run_configures_restarts_and_stops_each_replica(tmp_path):
     (tmp_path / "relay.env").write_text("OWN=relay\nHOLDFAST_METRICS_PORT=9101\n")
     (tmp_path / "query.env").write_text("OWN=query\n")
     with running(tmp_path, "run", "relay", "query", "--scale", "relay=2") as process:
@@ -145,7 +145,7 @@ def test_bad_request_is_refused_before_anything_starts(arguments, message, tmp_p
 
 
 @pytest.mark.parametrize("line", ["B='secret", "B secret", "secret"])
-def test_malformed_line_is_named_but_not_quoted(line, tmp_path):
+def test_malformed_env_line_is_reported_without_its_content(line, tmp_path):
     (tmp_path / "relay.env").write_text(f"A=1\n\n{line}\n")
     with pytest.raises(LaunchError, match=r"relay.env, line 3: expected NAME=value$"):
         read_variables("relay", tmp_path)
@@ -159,7 +159,7 @@ def test_malformed_line_is_named_but_not_quoted(line, tmp_path):
         (" payment=2, relay=0 ", {"payment": 2, "relay": 0}),
     ],
 )
-def test_scale_changes_only_what_it_names(text, counts):
+def test_scale_changes_only_the_listed_processes(text, counts):
     assert read_scale(text, NAMES) == counts
 
 

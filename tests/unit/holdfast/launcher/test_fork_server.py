@@ -79,7 +79,7 @@ def descriptors_of(pid):
     return {number: path for number, path in found.items() if not path.match("libffi.so*")}
 
 
-def test_processes_share_imports_and_only_their_own_settings(plan, supervise):
+def test_forked_processes_share_imports_but_not_settings(plan, supervise):
     running = supervise(plan)
     pid = pid_of(running.wait_ready("first.1", "second.1"), "second.1")
     first = report_of(plan, "first")
@@ -109,7 +109,7 @@ def test_a_restart_loads_new_code(plan, supervise, tmp_path):
     assert [report_of(plan, name)["version"] for name in ("first", "second")] == [22, 1]
 
 
-def test_a_module_that_cannot_be_imported_stops_no_other(plan, supervise, tmp_path):
+def test_import_error_in_one_process_stops_no_other(plan, supervise, tmp_path):
     (tmp_path / "first.py").write_text("import missing_library")
     running = supervise(plan)
     running.wait(lambda states: states and states["second.1"]["state"] == "ready")
@@ -132,13 +132,13 @@ def test_forked_processes_end_when_a_foreground_supervisor_is_killed(plan, tmp_p
 
 
 @pytest.mark.parametrize("name", ["PYTHONPATH", "LD_PRELOAD", "TZ", "HOLDFAST_CRASH_AT"])
-def test_a_variable_that_acts_at_start_up_needs_a_new_interpreter(name):
+def test_variable_read_at_interpreter_start_prevents_forking(name):
     command = BY_NAME["relay"].command
     assert can_fork(command, os.environ | {"HOLDFAST_BROKER_URL": "own"})
     assert not can_fork(command, os.environ | {name: "own"})
 
 
-def test_every_process_runs_from_one_server_as_far_as_its_missing_settings(tmp_path):
+def test_every_process_forks_and_exits_2_on_missing_settings(tmp_path):
     modules = [process.module for process in BY_NAME.values()]
     with closing(ForkServer(modules)) as server:
         for module in modules:

@@ -1,4 +1,4 @@
-"""What `make up` remembers: ports, secrets, processes."""
+"""The state that `make up` keeps between runs: ports, secrets and processes."""
 
 import json
 import os
@@ -35,14 +35,14 @@ from infra.settings import Environment, Settings
 from tests.workflow_support.child_processes import wait_until
 
 
-def test_secret_is_made_once_and_only_its_owner_may_read_it(tmp_path: Path) -> None:
+def test_secret_is_generated_once_and_readable_only_by_its_owner(tmp_path: Path) -> None:
     path = tmp_path / "secrets" / "key"
     assert [secret(path, lambda: "first"), secret(path, lambda: "second")] == ["first", "first"]
     assert path.stat().st_mode & 0o777 == 0o600
     assert path.parent.stat().st_mode & 0o777 == 0o700
 
 
-def test_secret_made_by_two_at_once_is_one_secret(tmp_path: Path) -> None:
+def test_concurrent_creators_get_the_same_secret(tmp_path: Path) -> None:
     path = tmp_path / "key"
 
     def make_while_another_does() -> str:
@@ -62,13 +62,13 @@ def test_replaced_file_leaves_no_temporary_file_behind(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{", "[1]", "null"])
-def test_damaged_state_counts_as_none(tmp_path: Path, text: str) -> None:
+def test_damaged_state_file_is_read_as_empty(tmp_path: Path, text: str) -> None:
     path = tmp_path / "state.json"
     path.write_text(text)
     assert read_json_object(path) == {}
 
 
-def test_a_database_keeps_the_length_of_its_day_and_another_starts_nothing(tmp_path: Path) -> None:
+def test_day_length_is_remembered_and_a_different_one_prevents_start(tmp_path: Path) -> None:
     def day(**caller: str) -> str:
         installation = Installation(tmp_path, caller=caller)
         settle_day_length(PrivatePostgres(tmp_path / "postgres"), caller.get(DAY_VARIABLE))
@@ -88,7 +88,7 @@ def test_ports_are_kept_while_they_are_free(tmp_path: Path) -> None:
     assert choose_ports(path, ["amqp", "names"]) == first == remembered_ports(path)
 
 
-def test_port_that_somebody_took_is_replaced(tmp_path: Path) -> None:
+def test_occupied_port_is_replaced(tmp_path: Path) -> None:
     path = tmp_path / "ports.json"
     first = choose_ports(path, ["amqp", "names"])
     with socket.create_server((LOOPBACK, first["amqp"])):
@@ -98,7 +98,7 @@ def test_port_that_somebody_took_is_replaced(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("is_supervised", [False, True])
-def test_payouts_never_go_to_a_program_that_took_the_banks_port(tmp_path, is_supervised):
+def test_bank_url_changes_when_another_program_occupies_its_port(tmp_path, is_supervised):
     taken = choose_ports(tmp_path / "bank" / "ports.json", ["bank"])["bank"]
     first = Installation(tmp_path, caller={})
     sourced = first.environment()
@@ -115,7 +115,7 @@ def test_payouts_never_go_to_a_program_that_took_the_banks_port(tmp_path, is_sup
             assert own["payout"]["HOLDFAST_BANK_URL"] != sourced["HOLDFAST_BANK_URL"]
 
 
-def test_a_chosen_port_is_given_to_no_other_service_before_its_own_listens(tmp_path, monkeypatch):
+def test_chosen_port_is_reserved_before_its_service_listens(tmp_path, monkeypatch):
     first = choose_ports(tmp_path / "broker.json", ["amqp"])["amqp"]
     draws = [first - ports._FIRST_PORT]
     draw = ports.secrets.randbelow
@@ -126,8 +126,8 @@ def test_a_chosen_port_is_given_to_no_other_service_before_its_own_listens(tmp_p
 
 
 @pytest.mark.system
-def test_process_id_that_belongs_to_another_process_is_not_ours(tmp_path: Path) -> None:
-    """Process ids are used again; `make down` must never signal a stranger."""
+def test_reused_pid_is_not_mistaken_for_a_recorded_process(tmp_path: Path) -> None:
+    """Process ids are reused, and `make down` must never signal an unrelated process."""
     mine = record_of(os.getpid())
     assert mine is not None
     path = tmp_path / "worker.pid.json"
@@ -154,7 +154,7 @@ def test_background_process_is_found_and_stopped_by_its_record(tmp_path: Path) -
 
 
 @pytest.mark.system
-def test_process_that_has_ended_but_was_not_reaped_does_not_run() -> None:
+def test_zombie_process_counts_as_not_running() -> None:
     child = subprocess.Popen([sys.executable, "-c", ""])
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
     assert record_of(child.pid) is None
@@ -170,7 +170,7 @@ ctypes.CDLL(None).pthread_exit(None)
 
 
 @pytest.mark.system
-def test_killed_server_keeps_its_address_although_its_main_thread_ends_first(tmp_path):
+def test_killed_server_keeps_its_port_although_its_main_thread_ended_first(tmp_path):
     chosen = choose_ports(tmp_path / "ports.json", ["server"])
     server = start_background(
         [sys.executable, "-c", _SERVER_WITHOUT_MAIN_THREAD, str(chosen["server"])],
@@ -208,7 +208,7 @@ def test_private_server_url_is_distinguished_from_a_given_one(tmp_path: Path) ->
     assert not is_private_url("amqp://rabbit.example.com", tmp_path)
 
 
-def test_callers_variables_win_and_empty_ones_do_not(tmp_path: Path) -> None:
+def test_callers_variables_override_defaults_unless_empty(tmp_path: Path) -> None:
     given = {
         "HOLDFAST_BROKER_URL": "amqp://rabbit.example.com/x",
         "HOLDFAST_DATABASE_URL": "",
@@ -226,7 +226,7 @@ def test_callers_variables_win_and_empty_ones_do_not(tmp_path: Path) -> None:
     assert environment["PATH"] == f"{sys.prefix}/bin:/usr/bin"
 
 
-def test_installation_keeps_its_secrets(tmp_path: Path) -> None:
+def test_installation_reuses_its_secrets(tmp_path: Path) -> None:
     first = Installation(tmp_path, caller={}).environment()
     assert Installation(tmp_path, caller={}).environment() == first
 
@@ -234,7 +234,7 @@ def test_installation_keeps_its_secrets(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "bank", [{"HOLDFAST_BANK": "iso20022"}, {"HOLDFAST_BANK_URL": "https://bank.invalid"}]
 )
-def test_another_bank_has_no_simulated_buyer(tmp_path, monkeypatch, bank):
+def test_sandbox_routes_exist_only_with_the_simulated_bank_outside_production(tmp_path, monkeypatch, bank):
     def paths(variables, environment=Environment.DEVELOPMENT):
         monkeypatch.setenv("SIMULATED_BANK_URL", variables["SIMULATED_BANK_URL"])
         return list(sandbox_endpoints(Settings.model_construct(environment=environment), None))

@@ -1,4 +1,4 @@
-"""`holdfast status` says how a process is, not only that it was ready once."""
+"""`holdfast status` reports each process's current health, not only that it was once ready."""
 
 import json
 import socket
@@ -13,8 +13,8 @@ from infra.observability.health import serve_health
 from tests.unit.infra.observability.health_server import stop
 
 
-def test_a_process_is_asked_how_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    # A proxy for the world outside knows nothing of it.
+def test_status_queries_the_readiness_endpoint_without_a_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    # An outbound proxy cannot reach a local process, so it must be ignored.
     for name in ("http_proxy", "HTTP_PROXY", "ALL_PROXY"):
         monkeypatch.setenv(name, "http://127.0.0.1:1")
     monkeypatch.delenv("no_proxy", raising=False)
@@ -29,14 +29,14 @@ def test_a_process_is_asked_how_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
     assert _unhealthy(port) == "does not answer"
 
 
-def test_a_process_that_hangs_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hanging_process_is_reported_as_not_answering(monkeypatch: pytest.MonkeyPatch) -> None:
     # No answer ever comes, however long it is waited for.
     monkeypatch.setattr("holdfast.sandbox.status._ANSWER_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         assert _unhealthy(silent.getsockname()[1]) == "does not answer"
 
 
-def test_status_says_why_a_process_is_not_ready_whether_it_has_begun_or_not(
+def test_status_shows_why_a_running_or_starting_process_is_not_ready(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     problem = "the database is read-only"

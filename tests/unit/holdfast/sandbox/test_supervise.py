@@ -40,7 +40,7 @@ def test_process_is_ready_only_after_its_ready_file(supervise: Callable[[Plan], 
     assert states["never.1"]["state"] == "starting"
 
 
-def test_killed_process_comes_back(supervise: Callable[[Plan], Running]) -> None:
+def test_killed_process_is_restarted(supervise: Callable[[Plan], Running]) -> None:
     running = supervise(Plan({"worker": a_program(READY_THEN_WAIT)}, {"worker": 1}, 5.0))
     first = pid_of(running.wait_ready("worker.1"), "worker.1")
     os.kill(first, signal.SIGKILL)
@@ -49,7 +49,7 @@ def test_killed_process_comes_back(supervise: Callable[[Plan], Running]) -> None
     assert states["worker.1"]["last_exit"] == -signal.SIGKILL
 
 
-def test_process_that_ends_by_itself_comes_back_even_with_exit_code_zero(
+def test_process_is_restarted_even_after_exit_code_zero(
     supervise: Callable[[Plan], Running],
 ) -> None:
     running = supervise(Plan({"worker": a_program(READY_THEN_WAIT)}, {"worker": 1}, 5.0))
@@ -59,7 +59,7 @@ def test_process_that_ends_by_itself_comes_back_even_with_exit_code_zero(
     assert states["worker.1"]["last_exit"] == 0
 
 
-def test_new_plan_adds_and_drains_instances_and_leaves_the_others_alone(
+def test_new_plan_adds_and_drains_instances_without_restarting_the_others(
     supervise: Callable[[Plan], Running],
 ) -> None:
     commands = {"worker": a_program(READY_THEN_WAIT)}
@@ -84,7 +84,7 @@ def test_stopped_supervisor_leaves_no_process_and_no_record(supervise: Callable[
     assert list(running.folders.run.glob("worker.*")) == []
 
 
-def test_process_that_does_not_stop_is_killed_when_its_time_is_over(
+def test_process_that_ignores_sigterm_is_killed_after_the_timeout(
     supervise: Callable[[Plan], Running],
 ) -> None:
     running = supervise(Plan({"worker": a_program(IGNORES_STOPPING)}, {"worker": 1}, 0.3))
@@ -94,8 +94,8 @@ def test_process_that_does_not_stop_is_killed_when_its_time_is_over(
     assert record_of(pid) is None
 
 
-def test_next_supervisor_stops_what_a_killed_one_left_running(supervise: Callable[[Plan], Running]) -> None:
-    """Two supervisors' workers at once would be twice as many as were asked for."""
+def test_new_supervisor_stops_the_orphans_of_a_killed_one(supervise: Callable[[Plan], Running]) -> None:
+    """Otherwise twice as many workers would run as were requested."""
     plan = Plan({"worker": a_program(READY_THEN_WAIT)}, {"worker": 1}, 5.0)
     killed = supervise(plan)
     killed.wait_ready("worker.1")

@@ -58,7 +58,7 @@ def _another_system(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
 
 
-def test_commands_records_and_the_banks_journal_work(tmp_path):
+def test_commands_process_records_and_bank_journal_work_without_linux_apis(tmp_path):
     subprocess.run([sys.executable, "-c", USE_THE_PARTS], cwd=tmp_path, check=True)
 
 

@@ -1,4 +1,4 @@
-"""The catalogues are complete against each other, the scripts, and every code that the server can send."""
+"""The seller page's translations cover each other, the scripts, and every code that the server sends."""
 
 import re
 from typing import get_args
@@ -23,7 +23,7 @@ from workers.query.sellers.balances import DeductionKind
 CATALOGUES = read_catalogues()
 ENGLISH = CATALOGUES["en"]
 SOURCES = "\n".join(file.read_text() for file in [*list_scripts(), *STATIC.parent.glob("templates/*")])
-# Answers to a shop's own requests. Every other reason, also a new one, needs words for sellers.
+# Answers to a shop's own requests. Every other reason, also a new one, needs a text for sellers.
 NEVER_FOR_SELLERS = {
     Reason.UNKNOWN_ORDER,
     Reason.NOT_REFUNDABLE,
@@ -53,18 +53,18 @@ def test_each_catalogue_has_every_text_with_the_same_placeholders(language):
         ] == []
 
 
-def test_every_reason_that_a_seller_can_get_has_words():
+def test_every_rejection_reason_for_sellers_has_a_text():
     wanted = {f"refusal.{disclosed(reason)}" for reason in set(Reason) - NEVER_FOR_SELLERS}
     assert wanted - ENGLISH.keys() == set()
-    of_the_payout_worker = "\n".join(
+    payout_worker_source = "\n".join(
         file.read_text()
         for subject in ("passwords", "sellers", "withdrawals", "schedules")
         for file in (STATIC.parents[2] / "workers" / "payout" / subject).glob("*.py")
     )
-    assert [reason for reason in NEVER_FOR_SELLERS if f"Reason.{reason.name}" in of_the_payout_worker] == []
+    assert [reason for reason in NEVER_FOR_SELLERS if f"Reason.{reason.name}" in payout_worker_source] == []
 
 
-def test_every_state_and_movement_has_words():
+def test_every_state_and_movement_has_a_text():
     assert HOLD_WAITS.keys() == {None, *Why}
     assert PAYOUT_STATES.keys() == set(get_args(WithdrawalStatusReported.model_fields["state"].annotation))
     states = {*PAYOUT_STATES.values(), "cooling_off", "not_verified"}
@@ -87,7 +87,7 @@ def test_every_state_and_movement_has_words():
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_the_first_screen_has_one_text_for_each_reason_why_a_seller_is_not_paid(language):
+def test_every_notice_cause_has_exactly_one_text(language):
     texts = {key.removeprefix("notice.") for key in CATALOGUES[language] if key.startswith("notice.")}
     assert texts == set(NoticeCause)
 
@@ -102,7 +102,7 @@ def test_every_next_step_has_a_label_and_leads_to_a_screen():
     )
 
 
-def test_whatever_blocks_a_seller_according_to_the_shops_api_has_a_notice():
+def test_every_withdrawal_obstacle_in_the_api_has_a_notice():
     notices = {
         "password_reset": NoticeCause.RESET_OPEN,
         "cooling_off": NoticeCause.PAYOUT_COOLING_OFF,
@@ -120,5 +120,5 @@ def test_the_scripts_and_the_catalogue_have_the_same_keys():
     assert [key for key in ENGLISH.keys() - named if not re.fullmatch("|".join(built), key)] == []
 
 
-def test_the_page_sends_exactly_the_events_that_its_key_may_sign():
+def test_page_sends_exactly_the_events_that_its_key_may_sign():
     assert FIELDS.keys() == {type_ for type_, model in INBOUND.items() if model.AGENT}

@@ -1,4 +1,4 @@
-"""What the demonstration expects must itself be right, or its 'ok' means nothing."""
+"""The demo's expected balances and its checks are correct; otherwise its 'ok' would mean nothing."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -77,7 +77,7 @@ def a_withdrawal(amount: int, outcome: WithdrawalOutcome) -> Withdrawal:
     )
 
 
-def test_each_split_belongs_to_its_seller_and_an_uncredited_order_stays_protected() -> None:
+def test_splits_go_to_their_sellers_and_uncredited_orders_stay_held() -> None:
     shop = a_shop(an_order("o-1", ("s-1", 700), ("s-2", 300)), an_order("o-2", ("s-1", 50), credited=False))
     assert expected_balances(shop) == {"s-1": Balance(held=50, available=700), "s-2": Balance(available=300)}
 
@@ -97,12 +97,12 @@ def test_under_the_announced_policy_an_uncredited_order_is_released() -> None:
         (WithdrawalOutcome.REJECTED_BY_BANK, Balance(available=100)),
     ],
 )
-def test_only_a_settled_withdrawal_takes_money_away(outcome: WithdrawalOutcome, balance: Balance) -> None:
+def test_only_a_settled_withdrawal_reduces_the_balance(outcome: WithdrawalOutcome, balance: Balance) -> None:
     shop = a_shop(an_order("o-1", ("s-1", 100)), withdrawals=(a_withdrawal(40, outcome),))
     assert expected_balances(shop) == {"s-1": balance}
 
 
-def test_cash_is_what_was_credited_less_what_was_paid_out() -> None:
+def test_bank_cash_is_credits_minus_payouts() -> None:
     shop = a_shop(
         an_order("o-1", ("s-1", 100)),
         an_order("o-2", ("s-1", 7), credited=False),
@@ -120,19 +120,16 @@ def test_cash_is_what_was_credited_less_what_was_paid_out() -> None:
 
 @pytest.mark.parametrize("shop", build_scenario(), ids=lambda shop: shop.shop_id)
 class TestScenario:
-    def test_its_assets_equal_what_it_owes(self, shop: DemoShop) -> None:
+    def test_expected_assets_equal_liabilities(self, shop: DemoShop) -> None:
         accounts = expected_accounts(shop)
         assets = accounts[AccountKind.INCOMING] + accounts[AccountKind.BANK_CASH]
         assert assets == sum(accounts.values()) - assets
 
-    def test_its_orders_are_a_thousand_different_ones_and_valid(self, shop: DemoShop) -> None:
+    def test_shop_has_a_thousand_distinct_valid_orders(self, shop: DemoShop) -> None:
         assert len({order.order_id for order in shop.orders}) == ORDERS_PER_SHOP
         assert len({order.bank_reference for order in shop.orders}) == ORDERS_PER_SHOP
-        invalid = [
-            data
-            for order in shop.orders
-            if isinstance(data := validate_data("order.paid", order_paid(order)["data"]), InvalidData)
-        ]
+        validated = [validate_data("order.paid", order_paid(order)["data"]) for order in shop.orders]
+        invalid = [data for data in validated if isinstance(data, InvalidData)]
         assert invalid == []
 
     def test_every_order_is_sent_once_singly_or_in_a_batch(self, shop: DemoShop) -> None:
@@ -140,12 +137,12 @@ class TestScenario:
             shop.orders
         )
 
-    def test_no_withdrawal_that_must_be_paid_asks_for_more_than_there_is(self, shop: DemoShop) -> None:
+    def test_no_paid_withdrawal_exceeds_the_sellers_balance(self, shop: DemoShop) -> None:
         assert all(balance.available >= 0 for balance in expected_balances(shop).values())
         assert all(withdrawal.amount > 0 for withdrawal in shop.withdrawals)
 
 
-def test_runs_on_one_database_share_no_shop_and_no_bank_reference() -> None:
+def test_demo_runs_share_no_shop_id_or_bank_reference() -> None:
     first = build_scenario("-a")[0]
     second = build_scenario("-b")[0]
     assert first.shop_id != second.shop_id
@@ -175,18 +172,18 @@ def an_inbox(*events: Event) -> Inbox:
     return inbox
 
 
-def test_an_order_held_twice_with_another_amount_or_not_at_all_is_found() -> None:
+def test_check_detects_a_duplicate_wrong_or_missing_hold() -> None:
     order = an_order("o-1", ("s-1", 100))
     shop = a_shop(order)
     assert check_holds(shop, an_inbox(held(order))).ok
-    # Delivered twice under one id is the contract; answered under two ids is two holds.
+    # The contract allows a repeated delivery under one id; answers under two ids mean two holds.
     assert check_holds(shop, an_inbox(held(order), held(order))).ok
     assert not check_holds(shop, an_inbox(held(order), held(order, event_id="e-9"))).ok
     assert not check_holds(shop, an_inbox(held(replace(order, splits=(DemoSplit("s-1", 99),))))).ok
     assert not check_holds(shop, an_inbox()).ok
 
 
-def test_a_release_that_is_early_missing_doubled_or_not_covered_by_the_bank_is_found() -> None:
+def test_check_detects_an_early_missing_duplicate_or_unfunded_release() -> None:
     order = an_order("o-1", ("s-1", 100))
     shop = a_shop(order)
     early = NOON - timedelta(microseconds=1)
@@ -200,7 +197,7 @@ def test_a_release_that_is_early_missing_doubled_or_not_covered_by_the_bank_is_f
     assert not check_releases(uncovered, an_inbox(held(order), released("o-1-s-1"))).ok
 
 
-def test_a_duplicate_without_a_second_delivery_of_its_answer_is_found() -> None:
+def test_check_detects_a_repeated_order_without_a_repeated_answer() -> None:
     orders = [an_order(f"o-{number}", ("s-1", 1)) for number in range(20)]
     shop = a_shop(*orders)
     answers = [held(order, event_id=f"answer-{order.order_id}") for order in shop.repeated_orders]
@@ -208,7 +205,7 @@ def test_a_duplicate_without_a_second_delivery_of_its_answer_is_found() -> None:
     assert check_repeats(shop, an_inbox(*answers, *answers)).ok
 
 
-def test_a_withdrawal_that_ends_twice_shows_both_ends() -> None:
+def test_withdrawal_with_two_outcomes_reports_both() -> None:
     data = {"withdrawal_id": "w-1", "reason": "wrong_password"}
     inbox = an_inbox(Event("e-1", "withdrawal.rejected", data), Event("e-2", "payout.settled", data))
     assert outcomes_of(a_withdrawal(1, WithdrawalOutcome.SETTLED), inbox) == ["wrong_password", "settled"]
