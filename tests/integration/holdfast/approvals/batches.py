@@ -1,4 +1,4 @@
-"""Withdrawals that wait for a batch."""
+"""Helpers for withdrawals that wait for a batch approval."""
 
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
@@ -6,7 +6,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import set_
 WHY = ("--why", "ticket 1")
 
 
-def a_rush(staff, **amounts):
+def withdrawals_in_review(staff, **amounts):
     """Return a world and the sellers of these withdrawals, which are all over the shop's limit."""
     world = World(staff, "")
     set_limits(staff.harness, world.shop, scope="shop", per_day=1_000)

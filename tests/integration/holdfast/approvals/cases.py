@@ -1,8 +1,8 @@
 """
-One row for each command that needs two operators: a function that prepares its subject.
+One case for each command that needs two operators: a function that prepares what the command acts on.
 
-It returns the arguments with which the first operator proposes it; `--why` is added. The database is in
-production mode, and every approval limit is 0.
+The function returns the arguments with which the first operator proposes the command; `--why` is added. The
+database is in production mode, and every approval limit is 0.
 """
 
 import json
@@ -65,9 +65,10 @@ EVIDENCE = ("--paid", "--evidence", "a letter")
 @dataclass(frozen=True)
 class Case:
     """
-    `checker` is a command by which the second operator approves, instead of `proposal approve`.
+    How two operators run one command.
 
-    `involve` makes an operator need a second one, for a command that others may run alone.
+    `checker` is a command by which the second operator approves, instead of `proposal approve`. `involve`
+    makes an operator need an approver for a command that others may run alone.
     """
 
     maker: tuple
@@ -147,7 +148,7 @@ class World:
         )
 
     def at_a_bank(self, answer):
-        """Return a harness whose bank gives this answer to every instruction."""
+        """Return a harness whose bank gives this answer to every transfer."""
         return closing(Harness(self.harness.engine, bank=ScriptedBank(submit=[answer], find=[answer])))
 
     def sent_long_ago(self, table):
@@ -166,8 +167,8 @@ def a_code():
 
 
 @case("actions accept")
-def a_change_by_hand(world):
-    """The harness adds its shops with SQL."""
+def a_manual_change(world):
+    """The harness adds its shops with SQL, which the audit reports as a manual change."""
     return (f"shops/{world.shop}",)
 
 

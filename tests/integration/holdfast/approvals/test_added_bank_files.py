@@ -46,7 +46,7 @@ def upload(browser, content, name="export.zip"):
     return browser.post(FORM, data={"csrf": browser.csrf, "why": "daily"}, files={"upload": (name, content)})
 
 
-def test_nothing_is_booked_until_another_operator_with_the_role_approves(staff, bank, propose):
+def test_uploaded_file_is_booked_only_after_another_finance_operator_approves(staff, bank, propose):
     number = propose()
     assert "your own" in approve(staff, number, staff.ada).err
     assert "takes the role finance" in approve(staff, number, staff.sam).err
@@ -66,7 +66,7 @@ def test_rejected_file_is_erased_and_books_nothing(staff, bank, propose):
     assert staff.harness.value("SELECT sealed FROM proposals WHERE proposal_id = :id", id=number) is None
 
 
-def test_same_zip_again_books_nothing(staff, bank, propose, tmp_path):
+def test_same_zip_added_again_books_nothing(staff, bank, propose, tmp_path):
     first = propose()
     second = propose(who=staff.ben)
     assert approve(staff, first).exit_code == 0
@@ -77,7 +77,7 @@ def test_same_zip_again_books_nothing(staff, bank, propose, tmp_path):
     assert bank.amounts() == [20_000]
 
 
-def test_approver_sees_every_member_and_payment(staff, bank, propose):
+def test_approver_sees_every_zip_member_and_payment(staff, bank, propose):
     file = written(bank, "w-1", "w-2")
     debit = iso.Entry("10.00", "DBIT", end_to_end_id="w-1", code="PMNT/ICDT/ESCT")
     members = {f"{number}.xml": iso.statement([], sequence=number) for number in range(2, 30)}
@@ -101,7 +101,7 @@ def test_approver_sees_statements_in_the_order_of_their_days(staff, propose):
     assert shown.index("Statement of 2026-12-17") < shown.index("Statement of 2026-12-18")
 
 
-def test_entries_are_disclosed_to_an_approver_logged_and_never_stored(staff, propose, monkeypatch):
+def test_proposed_entries_are_shown_only_to_finance_logged_and_not_stored(staff, propose, monkeypatch):
     monkeypatch.delenv(KEY)
     number = propose()
     assert "Mustermann" not in staff.run(staff.ben, "proposal", "show", number).out
@@ -128,7 +128,7 @@ def test_payers_text_cannot_control_the_terminal_or_the_page(staff, propose):
     assert "\u202e" not in page
 
 
-def test_approval_is_refused_if_the_profile_has_changed_since_the_preview(staff, bank, propose):
+def test_approval_is_refused_if_the_profile_changed_since_the_preview(staff, bank, propose):
     number = propose()
     bank.configure("ignore_separators = true")
     assert "profile has changed" in staff.run(staff.ben, "proposal", "show", number, "--entries").err
@@ -137,7 +137,7 @@ def test_approval_is_refused_if_the_profile_has_changed_since_the_preview(staff,
     assert bank.emitted() == []
 
 
-def test_approval_is_refused_if_the_file_now_settles_a_payment_that_was_not_shown(staff, bank, propose):
+def test_approval_is_refused_if_the_file_would_settle_an_unpreviewed_payment(staff, bank, propose):
     bank.pay("w-1")
     debit = iso.Entry("10.00", "DBIT", end_to_end_id="w-1", code="PMNT/ICDT/ESCT")
     number = propose(iso.statement([debit], "10.00", "0.00"))
@@ -147,7 +147,7 @@ def test_approval_is_refused_if_the_file_now_settles_a_payment_that_was_not_show
     assert bank.state("w-1") == ("pending", None)
 
 
-def test_altered_copy_that_was_proposed_beside_the_true_export_is_not_booked(staff, bank, propose):
+def test_altered_copy_of_an_approved_statement_is_not_booked(staff, bank, propose):
     true = propose()
     altered = propose(iso.statement([replace(CREDIT, servicer_reference="B-2")], "0", "200", sequence=2))
     assert approve(staff, true).exit_code == 0
@@ -158,7 +158,7 @@ def test_altered_copy_that_was_proposed_beside_the_true_export_is_not_booked(sta
     assert bank.amounts() == [20_000]
 
 
-def test_approval_is_refused_if_it_would_add_a_member_that_was_not_shown(staff, bank, propose):
+def test_approval_is_refused_if_it_would_add_an_unpreviewed_zip_member(staff, bank, propose):
     bank.receive("earlier.xml", STATEMENT)
     number = propose(zipped({"a.xml": STATEMENT, "b.xml": iso.statement([], sequence=2)}))
     bank.execute("DELETE FROM connector.received_files")
@@ -178,7 +178,7 @@ def test_approval_is_refused_if_it_would_add_a_member_that_was_not_shown(staff, 
         ("UPDATE proposals SET sealed = NULL, effect = NULL WHERE false", {"approvals"}),
     ],
 )
-def test_no_operators_login_can_write_what_the_connector_reads(staff, statement, allowed):
+def test_no_operator_login_can_write_the_connectors_input_tables(staff, statement, allowed):
     def may_run(role):
         with staff.harness.engine.connect() as connection:
             connection.execute(text(f"SET LOCAL ROLE {role}"))
@@ -211,13 +211,13 @@ def test_console_shows_a_refusal_on_the_form(staff):
     assert "Auszug.pdf: looks like a PDF document: export the statement as camt.053" in text_of(refused)
 
 
-def test_file_over_the_limit_is_refused_with_a_remedy_before_it_is_stored(staff, tmp_path):
+def test_oversized_file_is_refused_with_a_remedy(staff, tmp_path):
     (tmp_path / "large").write_bytes(large := bytes(MAX_BYTES + 20_000))
     assert "export fewer days" in staff.run(staff.ada, "bank", "files", "add", tmp_path / "large").err
     assert "larger than 10 MiB: export fewer days" in text_of(upload(staff.browser(staff.ada), large))
 
 
-def test_console_takes_a_file_only_from_an_operators_own_form(staff):
+def test_upload_requires_a_login_and_the_forms_csrf_token(staff):
     ada = staff.browser(staff.ada)
     files = {"upload": ("a.xml", STATEMENT)}
     with Browser(staff.office.url) as stranger:

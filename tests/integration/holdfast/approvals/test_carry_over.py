@@ -1,4 +1,4 @@
-"""`holdfast migrate` gives a proposal to the first approvals that earlier releases counted without one."""
+"""`holdfast migrate` creates proposals for first approvals that earlier releases stored without one."""
 
 import json
 
@@ -35,7 +35,7 @@ def as_stored_by_0_3(staff, number, changes):
     )
 
 
-def test_pending_approvals_carry_over_once_and_rejected_ones_do_not(staff):
+def test_migrate_carries_over_pending_approvals_once_but_not_rejected_ones(staff):
     decided = f"decided_by = 'ben', decided_login = '{staff.ben.login}', decided_at = now()"
     fates = {
         "open": "state = 'proposed'",
@@ -58,7 +58,7 @@ def test_pending_approvals_carry_over_once_and_rejected_ones_do_not(staff):
     assert staff.unapproved() == set()
 
 
-def test_an_approval_from_before_logins_becomes_a_proposal_if_its_author_is_an_operator(staff):
+def test_approval_from_before_logins_migrates_only_if_an_operator_gave_it(staff):
     harness = staff.harness
     shops = {}
     harness.execute("UPDATE deployment SET proven_since = NULL")
@@ -92,8 +92,8 @@ def test_an_approval_from_before_logins_becomes_a_proposal_if_its_author_is_an_o
 
 
 @pytest.mark.parametrize(("checker", "is_reported"), [("ben", False), ("ada", True)])
-def test_the_audit_checks_a_second_call_as_0_3_logged_it(staff, checker, is_reported):
-    """Its action refers to the checker's own request, which has no approver."""
+def test_audit_detects_self_approval_in_actions_logged_by_release_0_3(staff, checker, is_reported):
+    """Release 0.3 linked the second operator's action to their own request, which has no approver."""
     world = World(staff, "withdrawal approve")
     login = getattr(staff, checker).login
     staff.propose(staff.ada, *world.case().maker, *WHY)

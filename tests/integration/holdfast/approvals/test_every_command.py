@@ -1,4 +1,4 @@
-"""Every command that needs two operators is executed on two standing approvals, and on nothing less."""
+"""Every dual-control command is executed only with two valid approvals."""
 
 import html
 
@@ -33,8 +33,8 @@ def environment(environment, broker_url):
 
 
 @pytest.fixture(autouse=True)
-def _no_loss_is_left(harness):
-    """It would stop the next case's payouts."""
+def _clear_data_loss(harness):
+    """Clear any recorded data loss after each case, because it would stop the next case's payouts."""
     yield
     if harness.execute("SELECT 1 FROM forgotten"):
         harness.execute("TRUNCATE forgotten, connector.journal")
@@ -85,7 +85,7 @@ def lapsed_proposals(staff, case, first, command):
     yield void
 
 
-def test_every_two_operator_command_has_a_row():
+def test_every_dual_control_command_has_a_test_case():
     missing = sorted(two_operator_commands().keys() ^ CASES.keys())
     assert not missing, f"add a row to tests/integration/holdfast/approvals/cases.py, or remove it: {missing}"
 
@@ -100,7 +100,9 @@ def test_every_two_operator_command_has_a_row():
         ),
     ],
 )
-def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, proposal, monkeypatch):
+def test_command_executes_only_with_a_valid_proposal_and_a_second_operator(
+    staff, name, proposal, monkeypatch
+):
     harness = staff.harness
     ada = staff.ada
     ben = staff.ben

@@ -28,7 +28,7 @@ def test_an_administrator_gets_a_key_that_works_at_once(staff, add):
     assert is_registered(staff, add(staff.ada, production=False).json["api_key"])
 
 
-def test_the_key_of_an_operator_without_the_role_works_once_it_is_approved(staff, add):
+def test_key_proposed_by_a_support_operator_works_only_after_approval(staff, add):
     proposed = add(staff.sam, production=False).json
     assert not is_registered(staff, proposed["api_key"])
     assert staff.run(staff.ada, "proposal", "approve", proposed["proposal"]).exit_code == 0

@@ -5,8 +5,8 @@ import pytest
 from tests.integration.holdfast.approvals.cases import World
 from tests.workflow_support.harness import unfinalized
 
-OF_SHOP = "--minimum 50 --holdback 1000 --holdback-bps 500 --holdback-days 30"
-OF_SELLER = "s-1 --holdback 2000 --holdback-bps 600"
+SHOP_OPTIONS = "--minimum 50 --holdback 1000 --holdback-bps 500 --holdback-days 30"
+SELLER_OPTIONS = "s-1 --holdback 2000 --holdback-bps 600"
 
 
 class Limits:
@@ -14,19 +14,19 @@ class Limits:
         self.staff = staff
         self.shop = World(staff, "seller limits").shop
 
-    def words(self, options):
+    def arguments(self, options):
         return "seller", "limits", self.shop, "--currency", "CNY", *options.split(), "--why", "risk"
 
     def run(self, options):
         """Run the command as an operator who has only the role `support`."""
-        return self.staff.run(self.staff.sam, *self.words(options))
+        return self.staff.run(self.staff.sam, *self.arguments(options))
 
     def approved(self, options):
-        _, approve = self.staff.propose(self.staff.ada, *self.words(options))
+        _, approve = self.staff.propose(self.staff.ada, *self.arguments(options))
         ran = self.staff.run_printed(self.staff.ben, approve)
         assert ran.exit_code == 0, ran.err
 
-    def of(self, seller=""):
+    def terms_of(self, seller=""):
         """Return the minimum, the amount, the basis points and the days that apply."""
         terms = self.run(f"{seller} --json").json["terms"].get("CNY", {})
         return [terms.get(name) for name in ("minimum", "holdback", "holdback_bps", "holdback_days")]
@@ -37,11 +37,11 @@ def limits(staff):
     limits = Limits(staff)
     staff.harness.execute("UPDATE deployment SET production = true")
     limits.approved("s-1 --holdback 1 --holdback-bps 1 --holdback-days 30")
-    for options in (OF_SHOP, OF_SELLER):
+    for options in (SHOP_OPTIONS, SELLER_OPTIONS):
         ran = limits.run(options)
         assert ran.exit_code == 0, ran.err
-    assert limits.of() == [50, 1_000, 500, 30]
-    assert limits.of("s-1") == [50, 2_000, 600, 30]
+    assert limits.terms_of() == [50, 1_000, 500, 30]
+    assert limits.terms_of("s-1") == [50, 2_000, 600, 30]
     return limits
 
 
@@ -70,24 +70,24 @@ def test_no_single_operator_lowers_a_holdback(staff, limits):
         "s-2 --holdback-bps 501",
         "--holdback 5000 --per-day 1",
     ):
-        staff.propose(staff.ada, *limits.words(options))
+        staff.propose(staff.ada, *limits.arguments(options))
     assert staff.harness.execute("SELECT * FROM withdrawal_terms") == before
 
 
-def test_a_sellers_own_values_and_limits_leave_the_rest_of_the_shops_terms(staff, limits):
+def test_sellers_overrides_leave_the_other_shop_terms_in_effect(staff, limits):
     assert limits.run("s-2 --per-day 500").exit_code == limits.run("s-2 --minimum 60").exit_code == 0
     limits.approved("s-2 --clear")
-    assert limits.of("s-2") == [60, 1_000, 500, 30]
+    assert limits.terms_of("s-2") == [60, 1_000, 500, 30]
     assert "10.00 CNY (the shop's)" in limits.run("s-2").out
     limits.approved("s-2 --holdback 0")
-    assert limits.of("s-2") == [60, 0, 500, 30]
+    assert limits.terms_of("s-2") == [60, 0, 500, 30]
     assert "lower holdback: s-1, s-2" in limits.run("--holdback 3000").err
     limits.approved("s-2 --holdback none --holdback-bps 0")
-    assert limits.of("s-2") == [60, 3_000, 0, 0]
+    assert limits.terms_of("s-2") == [60, 3_000, 0, 0]
     assert staff.unapproved() == set()
 
 
-def test_invalid_terms_and_terms_before_the_upgrade_is_finalized_are_refused(staff):
+def test_invalid_terms_and_terms_before_upgrade_finalization_are_refused(staff):
     limits = Limits(staff)
     for options, problem in {
         "--holdback-bps 500": "needs --holdback-days",
@@ -102,4 +102,4 @@ def test_invalid_terms_and_terms_before_the_upgrade_is_finalized_are_refused(sta
         assert problem in ran.err, ran.err
     with unfinalized(staff.harness.engine, "0084"):
         assert "migrate --finalize" in limits.run("--holdback 100").err
-    assert limits.of() == [None] * 4
+    assert limits.terms_of() == [None] * 4

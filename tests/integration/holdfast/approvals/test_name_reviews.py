@@ -1,4 +1,4 @@
-"""Reviewers without the encryption key see both names, and nothing keeps them."""
+"""Reviewers without the encryption key see the verified name and the account holder; neither is stored."""
 
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
@@ -6,7 +6,7 @@ from tests.integration.workers.payout.verification.verification_support import r
 from tests.workflow_support.events import DESTINATION
 
 
-def test_a_reviewer_sees_both_names_while_they_differ(staff, monkeypatch):
+def test_reviewer_sees_both_names_only_while_the_name_review_is_open(staff, monkeypatch):
     world = World(staff, "")
     shop = world.shop
     seller = world.seller()

@@ -1,4 +1,4 @@
-"""`holdfast shop onboard` is one proposal, needs no secret of the installation's, and shows none."""
+"""`holdfast shop onboard` is one proposal, needs none of the installation's secrets, and prints none."""
 
 import base64
 import hashlib
@@ -75,7 +75,7 @@ def shop(staff):
     return NewShop(staff)
 
 
-def test_one_approval_registers_terms_key_and_webhook_and_no_record_has_the_secret(staff, shop):
+def test_one_approval_onboards_a_shop_without_recording_its_plaintext_secret(staff, shop):
     number = shop.propose(*WEBHOOK, "--fee-bps", 250)
     secret = shop.content["webhook_secret"]
     assert shop.propose(*WEBHOOK, "--fee-bps", 250) == number, "a repeat keeps the proposal and its secret"
@@ -101,7 +101,7 @@ def test_one_approval_registers_terms_key_and_webhook_and_no_record_has_the_secr
     assert staff.unapproved() == set()
 
 
-def test_a_second_run_never_drops_the_secret_of_a_pending_proposal(staff, shop):
+def test_second_run_never_drops_the_secret_of_a_pending_proposal(staff, shop):
     shop.propose(*WEBHOOK)
     written = shop.content
     Path("secret").write_text("whsec_" + base64.b64encode(bytes(range(32))).decode())
@@ -119,13 +119,13 @@ def test_a_bad_secret_is_reported_under_the_option_that_gave_it(staff, shop):
     assert "--webhook-secret-file: " in ran.err, ran.err
 
 
-def test_the_queue_of_a_shop_that_only_polls_is_kept_empty(staff, shop):
+def test_events_of_a_polling_only_shop_are_discarded_from_its_queue(staff, shop):
     assert shop.approve(shop.propose("--api-url", "https://api.invalid")).exit_code == 0
     assert staff.run(staff.ada, "shop", "webhook", "show", shop.id, "--json").json["discard"]
     assert shop.content.keys() == {"shop", "scopes", "reference_prefix", "api_url", "keys"}
 
 
-def test_an_amqp_shops_file_has_the_addresses_for_answers_and_links(staff, shop, monkeypatch):
+def test_amqp_shops_file_has_the_api_and_seller_page_urls(staff, shop, monkeypatch):
     assert "has no api_url" in staff.run(staff.ada, *shop.command, *AMQP).err
     monkeypatch.setenv("HOLDFAST_SELLERS_URL", "https://payouts.invalid")
     number = shop.propose(*AMQP, "--api-url", "https://api.invalid")
@@ -152,7 +152,7 @@ def test_an_amqp_shop_gets_a_signing_key_and_a_broker_user(staff, shop):
     assert login.password not in definitions + staff.run(staff.ada, "proposal", "list", "--all", "--json").out
 
 
-def test_a_shop_that_exists_gets_no_key_even_from_an_earlier_proposal(staff, shop):
+def test_existing_shop_gets_no_key_even_from_an_earlier_proposal(staff, shop):
     first = shop.propose()
     second = shop.propose("--ed25519", a_public_key())
     assert shop.approve(first).exit_code == 0
@@ -164,7 +164,7 @@ def test_a_shop_that_exists_gets_no_key_even_from_an_earlier_proposal(staff, sho
     assert shop.file.read_bytes() == written
 
 
-def test_a_refusal_of_one_part_leaves_no_shop_and_no_file(staff, shop):
+def test_refused_webhook_url_leaves_no_shop_and_no_file(staff, shop):
     ran = staff.run(staff.ada, *shop.command, "--webhook-url", "http://shop.invalid/webhooks")
     assert ran.exit_code == 2, ran.err
     assert "must be https://" in ran.err, ran.err
@@ -191,7 +191,7 @@ def test_bad_options_are_refused_before_anything_is_written(staff, shop, options
 
 
 @pytest.mark.parametrize("text", [b"notes", b"[]", b"\xff", b'{"shop": "SHOP", "keys": []}'])
-def test_another_file_is_never_replaced(staff, shop, text):
+def test_unrelated_output_file_is_never_overwritten(staff, shop, text):
     shop.file.write_bytes(before := text.replace(b"SHOP", shop.id.encode()))
     ran = staff.run(staff.ada, *shop.command)
     assert ran.exit_code == 2
@@ -199,7 +199,7 @@ def test_another_file_is_never_replaced(staff, shop, text):
     assert shop.file.read_bytes() == before
 
 
-def test_a_secret_cannot_be_copied_into_a_request_of_another_command(staff, shop, monkeypatch):
+def test_secret_encrypted_for_one_command_is_refused_by_another(staff, shop, monkeypatch):
     assert shop.approve(shop.propose()).exit_code == 0
     files = {"secret": f"whsec_{a_public_key()}"}
     content = {"shop": shop.id, "url": WEBHOOK[1], "secret_file": "secret"}
@@ -219,7 +219,7 @@ def test_a_secret_cannot_be_copied_into_a_request_of_another_command(staff, shop
     assert request("shop webhook set").state == "proposed"
 
 
-def test_a_proposal_under_an_expired_key_is_refused_and_can_be_replaced(staff, shop):
+def test_proposal_under_an_expired_encryption_key_is_refused_and_replaceable(staff, shop):
     stale = shop.propose(*WEBHOOK)
     Path("secret").write_text(shop.content["webhook_secret"])
     rotation, _ = staff.propose(staff.ada, "keys", "rotate", "--overlap-hours", 0, "--why", "a leak")
@@ -241,7 +241,7 @@ def test_production_takes_no_keys_that_an_operator_generated(staff, shop, monkey
     assert shop.rows("shops") == []
 
 
-def test_a_first_webhook_warns_of_a_polling_client(staff, shop):
+def test_first_webhook_warns_that_it_affects_a_polling_client(staff, shop):
     assert shop.approve(shop.propose("--broker-url", "amqps://unused.invalid/holdfast")).exit_code == 0
     ran = staff.run(staff.ada, "shop", "webhook", "set", shop.id, "--url", "https://shop.invalid/")
     assert ran.err.startswith("holdfast: warning: a client that polls"), ran.err

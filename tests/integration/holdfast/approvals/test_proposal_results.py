@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from httpx import Response
 from sqlalchemy import text
 
-from tests.integration.holdfast.approvals.batches import WHY, a_rush, freeze
+from tests.integration.holdfast.approvals.batches import WHY, freeze, withdrawals_in_review
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.events import fresh
@@ -46,8 +46,8 @@ def is_recent(written):
     return abs(datetime.now(UTC) - datetime.fromisoformat(written)) < timedelta(hours=1)
 
 
-def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(staff):
-    world, sellers = a_rush(staff, stays=6_000, goes=7_000, early=4_000)
+def test_shrunken_batch_shows_the_approved_amount_and_all_excluded_withdrawals(staff):
+    world, sellers = withdrawals_in_review(staff, stays=6_000, goes=7_000, early=4_000)
     freeze(world, sellers["early"])
     number = propose_batch(world)
     ben = staff.browser(staff.ben)
@@ -75,7 +75,7 @@ def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(
 
 
 def test_a_batch_that_approves_nothing_is_not_reported_as_done(staff):
-    world, sellers = a_rush(staff, only=6_000)
+    world, sellers = withdrawals_in_review(staff, only=6_000)
     number = propose_batch(world)
     ben = staff.browser(staff.ben)
     freeze(world, sellers["only"])
@@ -94,7 +94,7 @@ def test_a_batch_that_approves_nothing_is_not_reported_as_done(staff):
     assert "60.00" not in history
 
 
-def test_another_command_that_changes_nothing_is_not_reported_as_done(staff):
+def test_command_that_changes_nothing_is_not_reported_as_done(staff):
     world = World(staff, "")
     form = f"/actions/unfreeze?shop={world.shop}&seller={world.seller()}"
     page = staff.browser(staff.ada).run(form, why="cleared")
@@ -107,7 +107,7 @@ def test_another_command_that_changes_nothing_is_not_reported_as_done(staff):
     assert f'class="note warn" role="status">Proposal {second} is approved, but it has changed' in page.text
 
 
-def test_whether_a_request_changed_anything_is_read_from_the_end_of_the_log(staff):
+def test_lookup_of_a_proposals_action_does_not_scan_the_whole_log(staff):
     rows_read = text("""SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables
                         WHERE relid = CAST('operator_actions' AS regclass)""")
     # It is rolled back.
@@ -122,8 +122,8 @@ def test_whether_a_request_changed_anything_is_read_from_the_end_of_the_log(staf
         assert connection.scalar(rows_read) - before < 15_000
 
 
-def test_a_batchs_download_has_every_withdrawal_with_its_enrolment_and_masked_account(staff):
-    world, sellers = a_rush(
+def test_batch_download_lists_every_withdrawal_with_enrolment_and_masked_account(staff):
+    world, sellers = withdrawals_in_review(
         staff, **{f"w-{number}": 2_000 + number for number in range(11)}, **{"=1+1": 1_500}
     )
     rows = whole_list(staff.browser(staff.sam), propose_batch(world))
@@ -137,7 +137,7 @@ def test_a_batchs_download_has_every_withdrawal_with_its_enrolment_and_masked_ac
     assert all(row["enrolled_at"] and row["account_added_at"] for row in rows)
 
 
-def test_a_carry_overs_download_has_every_seller_as_enrolled_by_now(staff):
+def test_carry_over_download_lists_every_seller_with_current_enrolment(staff):
     world = World(staff, "shop carry-over")
     ben = staff.browser(staff.ben)
     sellers = ["@SUM(A1)", *(f"old-{number:02}" for number in range(19))]
@@ -167,7 +167,7 @@ def test_only_a_proposal_with_a_list_has_a_download(staff):
         assert ben.get(f"/proposal/list.csv?id={wanted}").status_code == 404
 
 
-def test_all_actions_of_a_shop_and_of_a_seller_include_those_logged_under_other_subjects(staff):
+def test_shop_and_seller_activity_includes_actions_logged_under_other_subjects(staff):
     world = World(staff, "shop carry-over")
     other = World(staff, "")
     ben = staff.browser(staff.ben)

@@ -26,7 +26,7 @@ def proposed(staff, name):
     return world, maker, *staff.propose(staff.ada, *maker, *WHY)
 
 
-def test_a_withdrawn_approval_is_no_longer_shown(staff):
+def test_rejected_proposal_is_not_shown_as_the_withdrawals_first_approval(staff):
     world, _, number, _ = proposed(staff, "withdrawal approve")
 
     def shown():
@@ -41,7 +41,7 @@ def test_a_withdrawn_approval_is_no_longer_shown(staff):
     assert f"{number} by ada no longer counts: it was rejected by ada" in timeline
 
 
-def test_a_lapsed_shop_payout_is_listed_as_such(staff):
+def test_shop_payout_with_an_expired_proposal_is_listed_as_lapsed(staff):
     world, _, number, _ = proposed(staff, "shop payout propose")
     staff.expire(number)
     [payout] = staff.run(staff.ben, "shop", "payout", "list", world.shop, "--json").json["payouts"]
@@ -49,7 +49,7 @@ def test_a_lapsed_shop_payout_is_listed_as_such(staff):
 
 
 @pytest.mark.parametrize("name", ["shop payout", "seller payout"])
-def test_the_proposer_rejects_a_payout_with_its_own_command(staff, name):
+def test_proposer_can_cancel_a_payout_with_its_reject_command(staff, name):
     _, maker, number, _ = proposed(staff, f"{name} propose")
     about = maker[3:5] if name == "shop payout" else maker[3:]
     ran = staff.run(staff.ada, *name.split(), "reject", *about, *WHY)
@@ -58,7 +58,8 @@ def test_the_proposer_rejects_a_payout_with_its_own_command(staff, name):
     assert staff.state_of(number) == "rejected"
 
 
-def test_a_seller_payout_outlasts_its_notice_period_and_an_early_approval(staff):
+def test_seller_payout_proposal_stays_open_through_its_notice_period(staff):
+    """An approval before the notice period has ended is refused, and does not close the proposal."""
     world, maker, number, printed = proposed(staff, "seller payout propose")
     times = """SELECT not_before - s.proposed_at, expires_at - not_before FROM seller_payouts AS s, proposals
                WHERE (shop_id, s.state, proposal_id) = (:shop, 'proposed', :id)"""
@@ -89,7 +90,7 @@ def test_a_seller_payout_outlasts_its_notice_period_and_an_early_approval(staff)
     assert "is submitted to the bank" in staff.run_printed(staff.ben, printed).out
 
 
-def test_an_approver_is_asked_again_when_the_password_changes(staff):
+def test_sellers_password_change_forces_a_new_review_and_proposal(staff):
     world, maker, number, _ = proposed(staff, "withdrawal approve")
     seller = staff.harness.value("SELECT seller_id FROM withdrawals WHERE shop_id = :s", s=world.shop)
     ben = staff.browser(staff.ben)
@@ -154,7 +155,7 @@ def test_a_proposal_is_json_for_scripts_and_text_on_a_terminal(staff):
         ("refund request", "s-1=500 is 5.00 CNY"),
     ],
 )
-def test_a_bare_integer_is_confirmed_on_a_terminal(staff, name, asked):
+def test_amount_without_a_currency_needs_confirmation_on_a_terminal(staff, name, asked):
     staff.harness.execute("DELETE FROM bounds")
     major = World(staff, name).case().maker
     bare = [re.sub(r"\.00 [A-Z]{3}$", "00", word) for word in major]

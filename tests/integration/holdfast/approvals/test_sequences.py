@@ -1,4 +1,4 @@
-"""No sequence of approvals, rejections, expiries and removals pays on fewer than two standing approvals."""
+"""No sequence of approvals, rejections, expiries and operator removals pays without two valid approvals."""
 
 import re
 
@@ -48,13 +48,13 @@ def subject(world):
 @example(steps=[("propose", "ada", 0), ("expire", "ada", 0), ("confirm", "ben", 0), ("approve", "eve", 1)])
 @example(steps=[("propose", "eve", 0), ("remove", "ada", 0), ("confirm", "ben", 0)])
 @example(steps=[("propose", "ada", 0), ("object", "ada", 0), ("approve", "ben", 1), ("confirm", "ben", 0)])
-def test_it_pays_only_on_two_standing_approvals(staff, name, steps):  # noqa: C901 - one branch for each act
+def test_no_sequence_of_actions_pays_without_two_valid_approvals(staff, name, steps):  # noqa: C901 - one branch for each act
     harness = staff.harness
     world = World(staff, name)
     people = {"ada": staff.ada, "ben": staff.ben, "sam": staff.sam, "eve": staff.hire()}
     *commands, count_paid = subject(world)
     commands = dict(zip(("propose", "confirm", "object"), commands, strict=True))
-    # The oracle: who has said yes in which proposal, and has not lost it since.
+    # The oracle: each proposal whose first approval is still valid, with its author.
     standing = {}
     numbers = []
     objected = False

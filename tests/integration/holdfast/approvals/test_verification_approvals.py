@@ -1,4 +1,4 @@
-"""What two operators agree to when they require verification or passkeys, end that, or verify a seller."""
+"""Dual control for switching seller verification or passkeys on and off, and for verifying a seller."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def world(staff):
     return World(staff, "seller verify")
 
 
-def test_ending_the_passkey_requirement_needs_two_even_outside_production(staff, world):
+def test_ending_the_passkey_requirement_needs_two_operators_even_outside_production(staff, world):
     def is_required():
         return staff.harness.value("SELECT require_passkey FROM shops WHERE shop_id = :id", id=world.shop)
 
@@ -34,7 +34,7 @@ def test_ending_the_passkey_requirement_needs_two_even_outside_production(staff,
     assert staff.unapproved() == set()
 
 
-def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(staff, world):
+def test_verification_requirement_previews_blocked_sellers_and_needs_approval_to_end(staff, world):
     harness = staff.harness
     option = ("shop", "add", world.shop, "--verification")
     harness.send_seller_requests(world.platform.verdict(world.seller()))
@@ -55,7 +55,7 @@ def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(
     assert staff.unapproved()
 
 
-def test_an_approval_does_not_override_a_negative_verdict_since_the_proposal(staff, world):
+def test_approval_does_not_override_a_later_negative_verification_result(staff, world):
     seller = world.seller()
     _, approve = staff.propose(staff.ada, "seller", "verify", world.shop, seller, "--reference", "r", *WHY)
     staff.harness.send_seller_requests(world.platform.verdict(seller, "unverified", decided_at=ago(1)))
@@ -64,7 +64,7 @@ def test_an_approval_does_not_override_a_negative_verdict_since_the_proposal(sta
     assert "after this was proposed" in ran.err
 
 
-def test_the_console_shows_the_state_and_changes_it(staff, world):
+def test_console_shows_and_changes_a_sellers_verification_state(staff, world):
     seller = world.seller()
     ada = staff.browser(staff.ada)
     staff.harness.execute("UPDATE shops SET verification_since = now() WHERE shop_id = :s", s=world.shop)

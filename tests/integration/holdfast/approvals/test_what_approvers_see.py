@@ -32,7 +32,7 @@ def proposed(staff, name):
     return staff.propose(staff.ada, *case.maker, *WHY, stdin=case.stdin)[0]
 
 
-def test_a_return_shows_its_payer_and_reference(staff):
+def test_proposed_return_shows_its_payer_and_reference(staff):
     payer = "AT611904300234573201"
     entry = World(staff, "").credit(bank_reference="INV 7", text="<b>rent</b>", counter_account=payer)
     number, _ = staff.propose(staff.ada, "suspense", "return", "sim", entry, *WHY)
@@ -54,11 +54,11 @@ def test_a_return_shows_its_payer_and_reference(staff):
         ("quarantine discard", [("banks/sim", "1")]),
     ],
 )
-def test_a_proposal_shows_the_records_that_it_names(staff, name, facts):
+def test_proposal_shows_the_records_that_it_affects(staff, name, facts):
     assert_shown(staff, proposed(staff, name), *facts)
 
 
-def test_a_carry_over_shows_its_file_and_who_is_enrolled_or_was_paid_by_now(staff, tmp_path):
+def test_carry_over_proposal_shows_its_file_and_current_seller_facts(staff, tmp_path):
     world = World(staff, "shop carry-over")
     first = world.case()
     file = tmp_path / "wave 2.csv"
@@ -90,18 +90,19 @@ def test_a_carry_over_shows_its_file_and_who_is_enrolled_or_was_paid_by_now(staf
     }
 
 
-def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staff):
+def test_both_operators_are_warned_of_seller_ids_mangled_by_a_spreadsheet(staff):
+    """The approver is warned even of a proposal that release 0.8 stored without these findings."""
     world = World(staff, "shop carry-over")
     maker = world.case().maker
     listed = "seller_id,amount,currency\n123,70,CNY\n01-Mar,30,CNY\n"
     checked = staff.run(staff.ada, "shop", "check-carry-over", world.shop, "--file", "-", stdin=listed)
     assert checked.exit_code == 1
     assert "line 3: 01-Mar looks like a date" in checked.out
-    made = staff.run(staff.ada, *maker, *WHY, stdin=listed)
-    assert "01-Mar in line 3 looks like a date" in made.err
-    assert "known=0" in made.out
+    proposing = staff.run(staff.ada, *maker, *WHY, stdin=listed)
+    assert "01-Mar in line 3 looks like a date" in proposing.err
+    assert "known=0" in proposing.out
 
-    number = made.json["proposal"]
+    number = proposing.json["proposal"]
     staff.harness.execute(
         "UPDATE proposals SET effect = effect #- '{0,details,known}' #- '{0,details,skipped}',"
         " complained = NULL WHERE proposal_id = :id",
@@ -117,7 +118,7 @@ def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staf
     assert "carried over to 2 sellers" in approved.out
 
 
-def test_a_raised_fee_is_not_called_a_new_shop():
+def test_fee_change_is_titled_as_a_change_of_terms():
     terms = {"before": {"fee_bps": 250, "funding": "a"}, "after": {"fee_bps": 2_500, "funding": "a"}}
     effect = [{"action": "shop_terms_changed", "subject": "acme", "details": terms}]
     assert title_of("shop add", effect) == "Change the shop's terms"
@@ -125,7 +126,7 @@ def test_a_raised_fee_is_not_called_a_new_shop():
 
 
 @pytest.mark.parametrize("name", ["shop destination add", "seller destination add"])
-def test_an_approver_compares_the_whole_account(staff, name, monkeypatch):
+def test_approver_can_compare_the_full_account_number(staff, name, monkeypatch):
     number = proposed(staff, name)
     ben = staff.browser(staff.ben)
     monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
@@ -155,7 +156,7 @@ def test_an_approver_compares_the_whole_account(staff, name, monkeypatch):
     assert IBAN not in staff.harness.value("SELECT string_agg(p::text, '') FROM proposals AS p")
 
 
-def test_no_other_file_of_a_proposal_is_disclosed(staff):
+def test_proposed_hmac_secret_cannot_be_disclosed_as_an_account(staff):
     staff.harness.execute("UPDATE deployment SET production = true")
     add = ("shop", "key", "add", World(staff, "").shop, "--scope", "orders", "--hmac-file", "-")
     number, _ = staff.propose(staff.ada, *add, stdin=f"whsec_{'k' * 44}")

@@ -1,11 +1,17 @@
 """The proposal of a batch of withdrawals fixes its list, and shows its approver what to check."""
 
-from tests.integration.holdfast.approvals.batches import WHY, a_rush, accepted, freeze, withdraw
+from tests.integration.holdfast.approvals.batches import (
+    WHY,
+    accepted,
+    freeze,
+    withdraw,
+    withdrawals_in_review,
+)
 from tests.integration.holdfast.console.office import value_of
 
 
-def test_the_list_shrinks_and_never_grows(staff):
-    world, sellers = a_rush(staff, stays=6_000, freezes=5_000, thaws=4_000, ends=3_000)
+def test_proposed_batch_can_lose_withdrawals_but_never_gain_any(staff):
+    world, sellers = withdrawals_in_review(staff, stays=6_000, freezes=5_000, thaws=4_000, ends=3_000)
     freeze(world, sellers["thaws"])
     number, _ = staff.propose(staff.ada, "withdrawal", "approve-batch", world.shop, "--currency", "CNY", *WHY)
     assert accepted(world) == set()
@@ -27,8 +33,8 @@ def test_the_list_shrinks_and_never_grows(staff):
     }
 
 
-def test_the_console_proposes_it_and_the_approver_sees_what_to_check(staff):
-    world, sellers = a_rush(staff, small=2_000, large=6_000, out=4_000)
+def test_batch_proposed_in_the_console_shows_the_approver_what_to_check(staff):
+    world, sellers = withdrawals_in_review(staff, small=2_000, large=6_000, out=4_000)
     freeze(world, sellers["out"])
     ada = staff.browser(staff.ada)
     ben = staff.browser(staff.ben)

@@ -1,4 +1,4 @@
-"""Whatever a thief does, every list, page and approval shows all of a withdrawal's warnings."""
+"""Every list, page and approval shows all of a withdrawal's fraud warnings, whatever a thief does."""
 
 import re
 from datetime import UTC, datetime
@@ -82,8 +82,8 @@ class Shop(World):
         )
         return re.search(r"has the key (\S+)", added.out)[1]
 
-    def forget_findings(self, number):
-        """Make a proposal one of release 0.9.0, which recorded no warnings."""
+    def remove_recorded_warnings(self, number):
+        """Turn a proposal into one of release 0.9.0, which recorded no warnings."""
         with self.harness.engine.begin() as connection:
             connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
             connection.exec_driver_sql(
@@ -115,7 +115,7 @@ def a_thief_uses_a_reset(shop):
     shop.withdraw("ann", **theirs)
 
 
-def test_a_limit_does_not_hide_a_reset(shop, staff):
+def test_exceeded_limit_does_not_hide_the_password_reset_warning(shop, staff):
     a_thief_uses_a_reset(shop)
     listing = ("withdrawal", "list", "--shop", shop.shop)
     printed = shop.run("sam", *listing).out
@@ -136,7 +136,7 @@ def test_a_limit_does_not_hide_a_reset(shop, staff):
     assert warning in shop.approve("ben", "ann").out
 
 
-def test_on_a_terminal_nobody_approves_before_seeing_the_warnings(shop):
+def test_terminal_approval_shows_the_warnings_and_needs_confirmation(shop):
     a_thief_uses_a_reset(shop)
     declined = [shop.approve("ada", "ann", stream=Terminal)]
     number = shop.propose("ann")
@@ -148,7 +148,7 @@ def test_on_a_terminal_nobody_approves_before_seeing_the_warnings(shop):
     assert shop.cleared() == {"ann"}
 
 
-def test_on_a_terminal_a_batch_asks_about_its_resets_and_shared_accounts(shop):
+def test_terminal_batch_approval_warns_of_resets_and_shared_accounts(shop):
     for seller in ("bob", "cy"):
         shop.enrol(seller, THIEFS)
         shop.withdraw(seller)
@@ -160,7 +160,7 @@ def test_on_a_terminal_a_batch_asks_about_its_resets_and_shared_accounts(shop):
     assert shop.cleared() == set()
 
 
-def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
+def test_json_option_skips_the_confirmation_prompt_on_a_terminal(shop):
     a_thief_uses_a_reset(shop)
     proposed = shop.approve("ada", "ann", "--json", stream=Terminal)
     assert "password_reset" in str(proposed.json["warnings"])
@@ -175,7 +175,7 @@ def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
     assert shop.cleared() == {"ann"}
 
 
-def test_declining_a_proposed_request_by_its_event_rejects_the_proposal(shop, staff):
+def test_cancelling_a_password_reset_request_rejects_its_proposal(shop, staff):
     event = shop.send(shop.platform.requests_reset("ann"))
     refused = shop.platform.requests_reset("ann")
     shop.harness.send_seller_requests(refused)
@@ -204,7 +204,7 @@ def reset_without_a_check(shop, seller):
     shop.withdraw(seller, password=NEW_PASSWORD)
 
 
-def test_a_batch_names_every_reset_even_after_an_approval_that_came_too_early(shop, staff, monkeypatch):
+def test_batch_warns_of_every_reset_even_after_a_refused_approval(shop, staff, monkeypatch):
     monkeypatch.setattr(decisions, "_SELLERS_NAMED", 1)
     shop.enrol("bob")
     for seller in ("ann", "bob"):
@@ -224,7 +224,7 @@ def test_a_batch_names_every_reset_even_after_an_approval_that_came_too_early(sh
     assert shop.cleared() == {"ann", "bob"}
 
 
-def test_a_batch_of_the_last_release_leaves_out_a_reset_that_it_did_not_mention(shop):
+def test_batch_from_the_previous_release_excludes_an_unmentioned_password_reset(shop):
     shop.enrol("bob")
     shop.withdraw("bob")
     reset_without_a_check(shop, "ann")
@@ -239,7 +239,7 @@ def test_a_batch_of_the_last_release_leaves_out_a_reset_that_it_did_not_mention(
     assert shop.cleared() == {"bob"}
 
 
-def test_a_password_change_does_not_hide_the_limit(shop):
+def test_password_change_does_not_hide_the_limit_warning(shop):
     shop.withdraw("ann")
     shop.send(shop.platform.changes_password("ann", old=PASSWORD, new=NEW_PASSWORD))
     [listed] = shop.run("sam", "withdrawal", "list", "--shop", shop.shop, "--json").json
@@ -247,7 +247,7 @@ def test_a_password_change_does_not_hide_the_limit(shop):
 
 
 @pytest.mark.parametrize("form", [THIEFS, NATIONAL | {"account_number": "98765432"}])
-def test_a_single_review_names_the_other_seller_of_an_account(shop, staff, form):
+def test_withdrawal_review_names_another_seller_with_the_same_account(shop, staff, form):
     shop.enrol("bob", THIEFS)
     shop.enrol("cat", form)
     shop.enrol("dan", NATIONAL | {"account_number": "11115432"})
@@ -280,12 +280,12 @@ def test_a_warning_after_the_proposal_needs_both_operators_again(shop, staff, is
     assert staff.unapproved() == set()
 
 
-def test_a_proposal_of_the_last_release_is_approved_unless_it_hid_a_warning(shop):
+def test_proposal_from_the_previous_release_is_refused_if_it_omitted_warnings(shop):
     shop.enrol("bob")
     shop.withdraw("bob")
     a_thief_uses_a_reset(shop)
     for seller in ("ann", "bob"):
-        shop.forget_findings(shop.propose(seller))
+        shop.remove_recorded_warnings(shop.propose(seller))
         shop.approve("ben", seller)
     assert shop.cleared() == {"bob"}
     shop.propose("ann")
@@ -293,7 +293,7 @@ def test_a_proposal_of_the_last_release_is_approved_unless_it_hid_a_warning(shop
     assert shop.cleared() == {"ann", "bob"}
 
 
-def test_a_batch_leaves_out_what_has_a_warning_that_its_proposal_lacked(shop):
+def test_batch_excludes_withdrawals_with_warnings_raised_after_its_proposal(shop):
     shop.enrol("bob", THIEFS)
     shop.enrol("cat")
     for seller in ("ann", "bob", "cat"):
@@ -305,7 +305,7 @@ def test_a_batch_leaves_out_what_has_a_warning_that_its_proposal_lacked(shop):
     assert shop.cleared() == {"cat"}
 
 
-def test_a_batch_mentions_a_revocation_and_is_not_approved_across_one(shop, staff):
+def test_batch_excludes_withdrawals_if_a_shop_key_is_revoked_after_proposal(shop, staff):
     shop.withdraw("ann")
     number = shop.propose_batch()
     assert shop.run("sam", "shop", "key", "revoke", shop.shop, shop.add_a_key(), *WHY).exit_code == 0
@@ -319,7 +319,7 @@ def test_a_batch_mentions_a_revocation_and_is_not_approved_across_one(shop, staf
     assert shop.cleared() == {"ann"}
 
 
-def test_the_runbook_for_a_stolen_shop_key_keeps_the_money_from_the_thief(shop, staff):
+def test_stolen_shop_key_runbook_prevents_the_thiefs_payout(shop, staff):
     theft = datetime.now(UTC).isoformat()
     for seller, account in (("bob", None), ("eve", THIEFS), ("fay", THIEFS)):
         shop.enrol(seller, account)

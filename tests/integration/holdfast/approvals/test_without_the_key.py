@@ -1,4 +1,4 @@
-"""What needs the encryption key reaches an operator who lacks it, and nobody else."""
+"""Evidence and exports that need the encryption key reach an operator who lacks it, and no one else."""
 
 import json
 from datetime import UTC, date, datetime
@@ -25,11 +25,11 @@ def _no_key(staff, monkeypatch):
     monkeypatch.delenv(KEY)
 
 
-def test_any_operator_gets_signed_evidence(staff, tmp_path):
+def test_any_operator_can_get_signed_safeguarding_evidence(staff, tmp_path):
     nothing = staff.run(staff.sam, "safeguarding", "--evidence", tmp_path)
     assert nothing.exit_code == 1
     assert "there are no records" in nothing.err
-    of = {
+    common_fields = {
         "kind": DayRecordKind.SAFEGUARDING,
         "subject": "",
         "currency": "EUR",
@@ -40,7 +40,8 @@ def test_any_operator_gets_signed_evidence(staff, tmp_path):
         for day in (2, 3):
             content = {"requirement": 700, "resource": 700 + day}
             write_record(
-                connection, DayRecord(**of, day=date(2026, 3, day), difference_minor=day, content=content)
+                connection,
+                DayRecord(**common_fields, day=date(2026, 3, day), difference_minor=day, content=content),
             )
     keys = tmp_path / "keys.json"
     keys.write_text(staff.run(staff.sam, "keys", "public", "--json").out)
@@ -91,7 +92,7 @@ def test_only_the_requester_of_an_approved_export_can_read_it(staff, monkeypatch
     assert exported | {"exported_at": None} == with_key | {"exported_at": None}
 
 
-def test_operators_and_the_export_show_since_when_there_is_a_passkey(staff):
+def test_seller_details_and_export_show_when_a_passkey_was_registered(staff):
     world = World(staff, "")
     harness = staff.harness
     seller = (world.shop, world.seller())

@@ -12,7 +12,7 @@ def claim(shop, seller, *more):
     return ("claim", "add", "--shop", shop, "--seller", seller, "--id", fresh("c"), "--why", "fraud", *more)
 
 
-def test_clawback_in_major_units_needs_no_currency_option_and_must_agree_with_one(set_up, harness):
+def test_clawback_takes_its_currency_from_the_amount_and_refuses_a_conflict(set_up, harness):
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=10_000)
     assert set_up(*claim(shop, seller, "--amount", "5.00 CNY")).out.startswith("clawed back 5.00 CNY")
@@ -37,7 +37,7 @@ def test_shop_add_reports_a_changed_limit(house, harness):
         assert "unchanged" in again
 
 
-def test_a_warning_reaches_the_operator_through_approvals(house, harness):
+def test_warning_from_the_approvals_process_reaches_the_operator(house, harness):
     harness.a_shop()
     second = fresh("second")
     added = house.ada("shop", "add", second)

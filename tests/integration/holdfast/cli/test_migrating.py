@@ -41,7 +41,11 @@ def owner(set_up, database_url):
 
 @pytest.fixture
 def rolled_back(owner):
-    """The next release has added a table and deferred a contraction. Return a check of its privilege."""
+    """
+    Simulate a rollback from a release that added a table and deferred a contraction.
+
+    Return a function that checks the privilege on that table.
+    """
     owner.execute(f"""
         CREATE TABLE notes ();
         GRANT SELECT ON notes TO {role_name("escrow")};
@@ -76,7 +80,7 @@ def test_migrate_leaves_a_newer_schema_and_its_privileges_alone(set_up, rolled_b
     "command",
     ["migrate --finalize", "migrate --finalize --ignore-connected", "database roles", "database roles --sql"],
 )
-def test_only_the_newer_release_finalizes_or_grants(set_up, rolled_back, command):
+def test_older_release_refuses_to_finalize_or_grant_on_a_newer_schema(set_up, rolled_back, command):
     ran = set_up(*command.split())
     assert ran.exit_code == 1, ran.err
     assert "the newer release" in ran.err, ran.err
@@ -92,7 +96,7 @@ def test_only_the_newer_release_finalizes_or_grants(set_up, rolled_back, command
     ],
 )
 @pytest.mark.usefixtures("rolled_back")
-def test_migrate_refuses_a_schema_that_does_not_admit_it(set_up, owner, change, expected):
+def test_migrate_refuses_an_incompatible_or_foreign_schema(set_up, owner, change, expected):
     owner.execute(change)
     ran = set_up("migrate")
     assert ran.exit_code == 1, ran.err
@@ -112,7 +116,7 @@ def init_request(tmp_path, database_url, broker_url, test_servers):
     return InstallRequest(tmp_path, database_url, management_url, is_production=False)
 
 
-def test_init_goes_on_while_a_newer_schema_admits_it(init_request, rolled_back, owner):
+def test_init_accepts_a_newer_schema_only_while_it_is_compatible(init_request, rolled_back, owner):
     [step] = [
         step for step in Installation(init_request).plan(pytest.fail) if "the schema" in step.description
     ]
@@ -124,10 +128,10 @@ def test_init_goes_on_while_a_newer_schema_admits_it(init_request, rolled_back, 
         Installation(init_request)
 
 
-def test_migrate_names_a_dump_that_it_waited_for_and_continues_afterwards(
+def test_migration_blocked_by_pg_dump_names_it_and_succeeds_when_repeated(
     owner, database_url, tmp_path, monkeypatch
 ):
-    """Not through the command, because the tests' audit keeps a snapshot open around it."""
+    """Calls the function directly, because the tests' audit keeps a snapshot open around each command."""
     shutil.copytree(revisions.MIGRATIONS, tmp_path, dirs_exist_ok=True)
     (tmp_path / "versions" / f"{NEWER}_index.py").write_text(INDEX.format(before=head_revision()))
     with monkeypatch.context() as patch:
@@ -147,7 +151,7 @@ def test_migrate_names_a_dump_that_it_waited_for_and_continues_afterwards(
     assert is_valid == (True,)
 
 
-def test_other_commands_advise_no_statement_timeout_for_a_lock(set_up, database_url, monkeypatch):
+def test_lock_timeout_advises_repeating_the_command(set_up, database_url, monkeypatch):
     monkeypatch.setenv("HOLDFAST_LOCK_TIMEOUT_MS", "100")
     with psycopg.connect(database_url) as other:
         other.execute("LOCK TABLE shops")
@@ -156,7 +160,7 @@ def test_other_commands_advise_no_statement_timeout_for_a_lock(set_up, database_
     assert "repeat the command when that transaction has ended" in ran.err
 
 
-def test_a_login_without_special_rights_sees_the_open_transaction(owner, database_url, monkeypatch):
+def test_unprivileged_login_can_identify_another_sessions_open_transaction(owner, database_url, monkeypatch):
     monkeypatch.setattr(open_transactions, "_BETWEEN_LOOKS_SECONDS", 0)
     login = Login(f"plain_{secrets.token_hex(4)}", secrets.token_hex(8))
     owner.execute(f"CREATE ROLE {login.name} LOGIN PASSWORD '{login.password}'")

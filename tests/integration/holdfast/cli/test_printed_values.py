@@ -16,7 +16,7 @@ def line_with(text, printed):
     return line
 
 
-def test_trace_shows_what_was_released_and_outbox_rows_only_if_asked(set_up, harness):
+def test_trace_shows_released_amounts_and_outbox_rows_only_on_request(set_up, harness):
     shop = harness.a_shop(fee_bps=250)
     order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))

@@ -46,7 +46,7 @@ def actions(engine: Engine, subject: str) -> list[tuple[str, str, str]]:
         return [tuple(row) for row in rows]
 
 
-def test_a_blank_database_is_migrated_with_its_day_and_our_keys(
+def test_migrating_a_blank_database_stores_the_day_length_and_creates_keys(
     holdfast: Holdfast, blank_database_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", blank_database_url)
@@ -65,7 +65,7 @@ def test_a_blank_database_is_migrated_with_its_day_and_our_keys(
     assert holdfast("keys", "public", "--json").json["keys"] == keys
 
 
-def test_another_length_of_a_day_is_refused_and_the_stored_one_stays(
+def test_migrate_refuses_a_different_protection_day_length(
     holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch, engine: Engine
 ) -> None:
     assert holdfast("migrate").exit_code == 0
@@ -78,7 +78,7 @@ def test_another_length_of_a_day_is_refused_and_the_stored_one_stays(
     assert stored == DAY_SECONDS
 
 
-def test_topology_verify_fails_until_it_is_applied(
+def test_topology_verify_fails_until_the_topology_is_applied(
     holdfast: Holdfast, make_vhost: Callable[[], str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_BROKER_URL", make_vhost())
@@ -97,9 +97,10 @@ def test_topology_verify_fails_until_it_is_applied(
     assert "not checked: bindings" in holdfast("topology", "verify").out
 
 
-def test_topology_verify_and_doctor_see_through_the_management_api_what_amqp_hides(
+def test_management_api_lets_verify_and_doctor_detect_hidden_topology_drift(
     registered: Holdfast, broker_url: str, test_servers: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """AMQP alone cannot list bindings or unknown queues."""
     assert test_servers.rabbitmq is not None, "run this without HOLDFAST_BROKER_URL"
     monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", test_servers.rabbitmq.management_url)
     assert registered("topology", "verify", "--json").json == {"ok": True, "findings": [], "not_checked": []}
@@ -147,7 +148,7 @@ def test_doctors_advice_restores_a_missing_shop_queue(registered: Holdfast, brok
 
 
 def _check_pruning(registered: Holdfast, broker_url: str) -> None:
-    """Lanes of another length of a day are told as that, and deleted once they are empty."""
+    """Delay queues of another day length are reported as such, and pruned once they are empty."""
     assert registered("shop", "add", "acme").exit_code == 0, "its queue was deleted above"
     declare(broker_url, topology(70_000))
     lanes = [f"delay.{days * 70_000_000}" for days in range(3, 8)]
@@ -168,7 +169,7 @@ def _check_pruning(registered: Holdfast, broker_url: str) -> None:
     assert registered("topology", "verify", "--json").json["ok"]
 
 
-def test_a_shop_has_its_queue_and_the_safest_terms_by_default(registered: Holdfast, broker_url: str) -> None:
+def test_new_shop_gets_a_queue_and_the_safest_default_terms(registered: Holdfast, broker_url: str) -> None:
     shops = {shop["shop"]: shop for shop in registered("shop", "list", "--json").json}
     assert (shops["acme"]["protection_days"], shops["acme"]["funding"], shops["acme"]["fee_bps"]) == (
         7,
@@ -179,7 +180,7 @@ def test_a_shop_has_its_queue_and_the_safest_terms_by_default(registered: Holdfa
         open_channel.queue_declare("events.acme", passive=True)
 
 
-def test_adding_a_shop_again_changes_only_what_is_named_and_is_on_record(
+def test_repeated_shop_add_changes_only_the_given_terms_and_is_logged(
     registered: Holdfast, engine: Engine
 ) -> None:
     added = registered(
@@ -214,16 +215,14 @@ def test_adding_a_shop_again_changes_only_what_is_named_and_is_on_record(
     ]
 
 
-def test_a_shop_can_be_suspended_and_resumed_and_that_is_on_record(
-    registered: Holdfast, engine: Engine
-) -> None:
+def test_suspending_and_resuming_a_shop_are_each_logged_once(registered: Holdfast, engine: Engine) -> None:
     registered("shop", "add", "pausing", *prefixed("PAUSING"))
     for command in ("suspend", "suspend", "resume"):
         assert registered("shop", command, "pausing", "--operator", "bo", "--why", "x").exit_code == 0
     assert actions(engine, "pausing")[2:] == [("bo", "shop_suspended", "x"), ("bo", "shop_resumed", "x")]
 
 
-def test_keys_overlap_while_one_follows_the_other(registered: Holdfast, engine: Engine) -> None:
+def test_old_and_new_shop_keys_can_overlap_during_rotation(registered: Holdfast, engine: Engine) -> None:
     registered("shop", "add", "rotating", *prefixed("ROTATING"))
     add = ("shop", "key", "add", "rotating", "--scope", "orders", "--ed25519")
     old = registered(*add, a_public_key(), "--json").json["key_id"]
@@ -247,7 +246,7 @@ def test_keys_overlap_while_one_follows_the_other(registered: Holdfast, engine: 
          "2001-01-01T00:00:00Z"),
     ],
 )  # fmt: skip
-def test_a_key_can_not_be_given_a_time_that_is_over_or_be_one_that_is_none(
+def test_past_expiry_time_or_unknown_key_id_is_refused(
     registered: Holdfast, arguments: tuple[str, ...]
 ) -> None:
     assert registered("shop", *arguments).exit_code == 1
@@ -273,13 +272,15 @@ def test_a_key_can_not_be_given_a_time_that_is_over_or_be_one_that_is_none(
         ("quarantine", "discard", "00000000-0000-0000-0000-000000000001", "--why", "x"),
     ],
 )
-def test_what_does_not_exist_is_exit_1_and_one_line(registered: Holdfast, arguments: tuple[str, ...]) -> None:
+def test_unknown_record_exits_1_with_a_one_line_error(
+    registered: Holdfast, arguments: tuple[str, ...]
+) -> None:
     ran = registered(*arguments)
     assert (ran.exit_code, ran.out) == (1, "")
     assert ran.err.count("\n") == 1
 
 
-def test_keys_are_added_from_anywhere_listed_without_secrets_and_revoked(
+def test_shop_keys_can_be_added_listed_without_secrets_and_revoked(
     registered: Holdfast, engine: Engine
 ) -> None:
     def scopes_that_work() -> list[set[str]]:
@@ -315,10 +316,10 @@ def test_a_banks_first_key_registers_the_bank(registered: Holdfast, engine: Engi
     ]
 
 
-def test_doctor_finds_what_is_missing_and_says_how_to_fix_it(
+def test_doctor_reports_each_fault_with_a_remedy(
     registered: Holdfast, engine: Engine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # A relay that hangs keeps its connections: only what it leaves undone shows.
+    # A hanging relay keeps its connections, so only its unfinished work reveals it.
     with engine.begin() as connection:
         connection.execute(text("UPDATE seal SET sealed_at = clock_timestamp() - interval '2 minutes'"))
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", "2")
@@ -335,7 +336,7 @@ def test_doctor_finds_what_is_missing_and_says_how_to_fix_it(
         "broker",
     }
     assert checks["day length"]["remedy"] == f"set it to {DAY_SECONDS}"
-    # Nobody works here, and the lanes of a shorter day are not declared.
+    # No worker runs here, and the delay queues for a shorter day are not declared.
     assert {name for name, check in checks.items() if not check["ok"]} == {
         "day length",
         "topology",
@@ -351,7 +352,7 @@ def test_doctor_finds_what_is_missing_and_says_how_to_fix_it(
     assert all(check["remedy"] for check in checks.values() if not check["ok"])
 
 
-def test_a_database_that_was_not_migrated_is_doctors_finding(
+def test_doctor_reports_an_unmigrated_database(
     holdfast: Holdfast, databases: object, monkeypatch: pytest.MonkeyPatch, database_url: str
 ) -> None:
     engine = create_engine(database_url.replace("postgresql://", "postgresql+psycopg://"))

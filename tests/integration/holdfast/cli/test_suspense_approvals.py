@@ -29,7 +29,7 @@ def approved(house, *arguments):
     return done.json
 
 
-def test_commands_with_limits_lists_flags_and_bank_queries_are_approved(bank, house, harness):
+def test_suspense_and_recovery_commands_execute_through_the_approvals_process(bank, house, harness):
     shop = harness.a_shop()
 
     def unmatched(*amounts):
@@ -65,7 +65,7 @@ def test_commands_with_limits_lists_flags_and_bank_queries_are_approved(bank, ho
     assert approved(house, "recover", "import", "payout", *lost)["owed"] == 899_000
 
 
-def test_credits_are_split_and_reversed_with_the_rights_of_approvals(house, harness):
+def test_approvals_role_may_split_repay_and_reverse_suspense_credits(house, harness):
     shop = harness.a_shop()
     orders = [order_data(splits={"s-1": amount}) for amount in (300, 200)]
     harness.send_orders(*(order_paid(shop, order) for order in orders))

@@ -82,13 +82,13 @@ def test_every_form_needs_its_own_token_and_origin(ada, ben, path):
     assert is_logged_in(ada)
 
 
-def test_only_the_consoles_own_host_is_served(ada):
+def test_request_for_a_foreign_host_name_is_refused(ada):
     for host in ("shop.example", "127.0.0.1.shop.example", "shop.example@127.0.0.1", "127.0.0.1/x", "["):
         assert ada.get("/", headers={"Host": host}).status_code == 421, host
     assert ada.get("/login", headers={"Host": "localhost:8480"}).status_code == 200
 
 
-def test_a_login_returns_to_the_page_that_was_asked_for_but_never_leaves_the_console(office, stranger):
+def test_login_redirects_to_the_requested_page_but_never_off_site(office, stranger):
     asked = stranger.get("/seller?shop=lantern&id=s-1").url
     response = stranger.log_in(office.ada.login, office.ada.password, str(asked))
     assert response.url.raw_path == b"/seller?shop=lantern&id=s-1"
@@ -114,7 +114,7 @@ def test_requests_run_on_the_operators_own_connection(office, ada, sam):
     assert all(user.partition("_")[0] in {"ada", "ben", "sam"} for (user,) in users)
 
 
-def test_wrong_credentials_are_refused_alike(office, stranger, monkeypatch):
+def test_all_wrong_credentials_get_the_same_error(office, stranger, monkeypatch):
     monkeypatch.setenv("PGPASSWORD", office.ada.password)
     monkeypatch.setenv("PGUSER", office.ada.login)
     tries = (
@@ -143,7 +143,7 @@ def test_only_operators_log_in(office, stranger, name, roles, options, message):
     assert message in refusal(stranger, who.login, who.password)[1]
 
 
-def test_the_owner_is_refused_in_production(office, stranger):
+def test_database_owner_is_refused_in_production(office, stranger):
     who = office.a_login("owner", roles=["admin"])
     office.administer("ALTER TABLE operators OWNER TO {}", who.login)
     try:
@@ -189,7 +189,7 @@ def trusting_server():
         ("das Datenbanksystem startet", 503, "The database did not answer"),
     ],
 )
-def test_a_refusal_is_recognised_in_any_language_of_the_server(office, message, status, shown):
+def test_wrong_password_is_recognised_in_any_postgresql_language(office, message, status, shown):
     fields = f"SFATAL\0M{message}\0\0".encode()
     with (
         a_server_that_answers(b"E" + struct.pack("!i", len(fields) + 4) + fields) as database_url,
@@ -273,7 +273,7 @@ def test_failed_logins_are_rate_limited(office, stranger, clock):
     assert is_logged_in(stranger)
 
 
-def test_behind_a_proxy_only_the_proxy_is_served_and_names_the_client(office):
+def test_proxied_console_serves_only_the_proxy_and_limits_by_forwarded_address(office):
     public = {"console_url": "https://console.example.com"}
     headers = {"Host": "console.example.com", "Cookie": "__Host-holdfast-login=t"}
     with office.another_console(console_proxies="192.0.2.0/24", **public) as url, Browser(url) as browser:
@@ -299,7 +299,7 @@ def test_behind_a_proxy_only_the_proxy_is_served_and_names_the_client(office):
         assert "max-age" in accepted.headers["strict-transport-security"]
 
 
-def test_a_login_works_only_for_the_person_whom_the_proxy_names(office):
+def test_login_must_match_the_proxys_identity_header(office):
     ada = office.ada
     ben = office.ben
     settings = {
@@ -332,7 +332,7 @@ def test_a_login_works_only_for_the_person_whom_the_proxy_names(office):
         assert statuses == [200, 403, 200, 303, 303], "in another person's hands the session ends"
 
 
-def test_the_command_serves_tls_without_any_credential_and_stops_on_sigterm(office, tmp_path):
+def test_console_command_serves_tls_without_credentials_and_stops_on_sigterm(office, tmp_path):
     settings = a_certificate(tmp_path) | {"console_port": "0", "log_format": "json"}
     settings |= {
         "environment": "production",

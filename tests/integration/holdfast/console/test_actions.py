@@ -33,7 +33,7 @@ def test_an_amount_is_typed_in_major_units_shown_and_booked_once(office, ada):
     assert clawbacks(office, "once") == [(1_050, "ada", None)]
 
 
-def test_a_confirmation_belongs_to_its_session(ada, ben):
+def test_confirmation_token_is_refused_in_another_session(ada, ben):
     token = value_of(ada.submit(CLAWBACK, amount="1", currency="EUR", why="not ben's"), "token")
     assert ben.submit("/confirm", token=token).status_code == 409
 
@@ -51,7 +51,7 @@ def test_a_confirmation_belongs_to_its_session(ada, ben):
         ({"order": "é"}, "Order: must be 1 to 64 printable ASCII characters"),
     ],
 )
-def test_a_wrong_value_is_named_and_the_form_keeps_the_rest(ada, changes, message):
+def test_invalid_value_is_explained_and_the_form_keeps_its_input(ada, changes, message):
     form = {"amount": "7.25", "currency": "EUR", "why": "kept"} | changes
     response = ada.submit(CLAWBACK, **form)
     assert response.status_code == 422, text_of(response)
@@ -59,7 +59,7 @@ def test_a_wrong_value_is_named_and_the_form_keeps_the_rest(ada, changes, messag
     assert value_of(response, "amount") == form["amount"]
 
 
-def test_a_refusal_returns_to_the_form(ada):
+def test_refused_command_returns_to_the_form_with_its_input(ada):
     response = ada.run(CLAWBACK, amount="1", currency="USD", why="other currency")
     assert response.status_code == 422
     assert "has EUR only" in text_of(response)
@@ -90,7 +90,7 @@ def test_approval_needs_another_operator_the_role_the_password_and_the_preview(o
     assert "Approved by ben" in sam.read("/approvals?state=decided")
 
 
-def test_support_only_proposes_and_a_proposal_can_be_rejected(office, ben, sam):
+def test_support_role_can_only_propose_and_a_rejection_is_final(office, ben, sam):
     number = proposed(sam.run(CLAWBACK, amount="0.01", currency="EUR", why="by support"))
     assert "Rejected by ben" in text_of(ben.submit(f"/proposal/reject?id={number}", why="no evidence"))
     late = ben.submit(f"/proposal/approve?id={number}", password=office.ben.password, digest="x")
@@ -98,7 +98,8 @@ def test_support_only_proposes_and_a_proposal_can_be_rejected(office, ben, sam):
     assert clawbacks(office, "by support") == []
 
 
-def test_a_preview_has_old_and_new_values_and_only_its_own_page_has_the_whole_account(office, ben):
+def test_proposal_shows_old_and_new_values_and_masks_accounts_elsewhere(office, ben):
+    """Only the page of an open proposal shows the full account number."""
     effect = """[{"action": "shop_added", "subject": "lantern",
                   "details": {"before": {"fee_bps": 250, "funding": "a"},
                               "after": {"fee_bps": 300, "funding": "a"}}},
@@ -124,7 +125,7 @@ def test_a_preview_has_old_and_new_values_and_only_its_own_page_has_the_whole_ac
     assert "NL91ABNA" not in text
 
 
-def test_a_seller_is_frozen_by_one_unfrozen_by_two_and_unlocked(office, ben, sam):
+def test_one_operator_freezes_or_unlocks_a_seller_but_unfreezing_needs_two(office, ben, sam):
     seller = "shop=lantern&seller=s-4"
     assert "The seller is frozen since" in text_of(
         sam.run(f"/actions/freeze?{seller}", reason="legal", why="court")
@@ -140,7 +141,7 @@ def test_a_seller_is_frozen_by_one_unfrozen_by_two_and_unlocked(office, ben, sam
     assert "is locked after" not in text_of(sam.run(f"/actions/unlock?{seller}", why="verified"))
 
 
-def test_a_seller_without_open_business_is_erased_by_two(office, ben, sam):
+def test_erasing_a_seller_needs_two_operators_and_no_open_business(office, ben, sam):
     refused = sam.submit("/actions/seller-erase?shop=lantern&seller=s-3", why="requested")
     if 'name="token"' in refused.text:
         refused = sam.submit("/confirm", token=value_of(refused, "token"))
@@ -154,7 +155,7 @@ def test_a_seller_without_open_business_is_erased_by_two(office, ben, sam):
     assert "The seller was erased" in sam.read(page)
 
 
-def test_a_withdrawal_over_its_limit_is_approved_by_two_with_their_passwords(office, ada, ben):
+def test_withdrawal_over_its_limit_needs_two_operators_and_their_passwords(office, ada, ben):
     path = "/actions/approve-withdrawal?shop=lantern&withdrawal=w-90"
     proposed(ada.run(path, office.ada.password, why="known seller"))
     for password in ("", office.ada.password):
@@ -185,7 +186,7 @@ def test_support_pauses_payouts_and_finance_resumes_them(ada, sam):
     assert "Not paused" in text_of(ada.run("/actions/resume", why="over"))
 
 
-def test_a_pause_of_releases_is_on_the_to_do_list_until_it_is_resumed(ada, sam):
+def test_release_pause_stays_on_the_to_do_list_until_resumed(ada, sam):
     paused = sam.run("/actions/releases-pause", shop="lantern", why="its site is down")
     assert "lantern Paused by sam: its site is down" in text_of(paused)
     assert 'href="/actions/releases-resume?shop=lantern"' in paused.text

@@ -1,4 +1,4 @@
-"""What the console shows of RabbitMQ, and has done there, without a broker user of its own."""
+"""The console shows RabbitMQ's queue depths and requests replays, without a broker user of its own."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""An order's page shows its card cases, and calls no refund a complaint."""
+"""An order's page shows its card cases, and does not present a card refund as a buyer's dispute."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import dispute_opened
 
 
-def test_a_frozen_refund_is_found_and_explained(office, ada):
+def test_freeze_for_a_card_refund_is_searchable_and_explained(office, ada):
     shop = CardShop(office.harness, currency="EUR")
     order = shop.order(splits={"a": 6_000, "b": 4_000})
     shop.settle(line("payment", order))
@@ -53,7 +53,7 @@ def test_an_unsettled_card_order_says_first_why_it_is_frozen(office, ada, case, 
     assert listed["waits_for"] == "no_credit"
 
 
-def test_a_card_refund_is_neither_called_a_dispute_nor_offered_resolve(office, ada):
+def test_card_refund_is_not_shown_as_a_dispute_to_resolve(office, ada):
     shop, order = notified_order(office, "refund refunded")
     page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
     assert f"{order['order_id']} Frozen for a card refund" in page
@@ -64,7 +64,7 @@ def test_a_card_refund_is_neither_called_a_dispute_nor_offered_resolve(office, a
     assert "Freeze for card refund c1" in ada.read(f"/disputes?shop={shop.id}")
 
 
-def test_a_buyers_dispute_beside_a_card_refund_is_still_a_dispute(office, ada):
+def test_buyers_dispute_beside_a_card_refund_is_shown_as_a_dispute(office, ada):
     shop, order = notified_order(office, "refund refunded")
     office.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
     page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
@@ -73,7 +73,7 @@ def test_a_buyers_dispute_beside_a_card_refund_is_still_a_dispute(office, ada):
     assert page.count("Resolve") == 1
 
 
-def test_an_overdue_freeze_is_offered_to_be_ended(office, ada):
+def test_overdue_card_freeze_has_a_button_to_end_it(office, ada):
     shop, _ = notified_order(office, "refund refunded")
     office.harness.execute(
         "UPDATE disputes SET opened_at = now() - interval '31 days' WHERE shop_id = :shop", shop=shop.id

@@ -40,7 +40,7 @@ def finish(office, ada, ben):
     return finish
 
 
-def test_every_form_asks_for_all_that_its_command_requires_and_reads_without_a_shell(ada):
+def test_every_form_has_its_required_fields_and_no_shell_wording(ada):
     for name, form in FORMS.items():
         required = {option for option, field in form.kind.model_fields.items() if field.is_required()}
         assert required <= {field.option for field in form.fields}, name
@@ -52,7 +52,7 @@ def test_every_form_asks_for_all_that_its_command_requires_and_reads_without_a_s
         assert "fill it in" in refused.text, name
 
 
-def test_every_button_names_a_form():
+def test_every_action_button_links_to_an_existing_form():
     templates = "".join(path.read_text() for path in Path(holdfast.console.__file__).parent.rglob("*.html"))
     named = set(re.findall(r'ui\.action\("([^"]*)"', templates))
     assert len(named) > 20
@@ -87,7 +87,7 @@ def test_an_error_names_the_field_by_its_label(ada, path, form, message):
     assert message in text_of(response), text_of(response)
 
 
-def test_the_linked_record_cannot_be_edited_and_change_keeps_what_was_typed(ada):
+def test_form_ignores_edits_to_its_record_and_keeps_input_on_change(ada):
     review = ada.submit("/actions/match?bank=sim&entry=L-900", entry="L-901", shop="a", order="b", why="c d")
     assert "Entry L-900" in text_of(review)
     form = ada.get(html.unescape(re.search(r'href="([^"]*)">Change', review.text)[1]))
@@ -95,7 +95,7 @@ def test_the_linked_record_cannot_be_edited_and_change_keeps_what_was_typed(ada)
     assert ada.submit("/confirm", token=value_of(review, "token")).status_code == 409
 
 
-def test_an_empty_field_that_widens_an_action_is_spelled_out(ada):
+def test_confirmation_spells_out_what_an_empty_field_means(ada):
     review = ada.submit("/actions/seller-limits?shop=lantern", currency="EUR", per_day="1", why="x")
     assert "Seller All sellers" in text_of(review)
     assert "Refund Nothing" in text_of(
@@ -123,7 +123,7 @@ def test_a_holdback_is_set_and_shown(office, ada, finish):
     assert "2.5% of the releases in the last 30 days" in ada.read("/shop?id=lantern")
 
 
-def test_a_shop_is_added_given_a_key_changed_suspended_and_resumed(office, ada, finish):
+def test_shop_can_be_added_keyed_changed_suspended_and_resumed(office, ada, finish):
     def terms():
         return office.harness.execute(
             "SELECT state, protection_days, fee_bps FROM shops WHERE shop_id = 'elm'"
@@ -149,8 +149,12 @@ def test_the_passkey_term_is_turned_on_kept_and_turned_off(office, ada, finish):
     assert "Passkey for a new account Required" in ada.read(f"/shop?id={shop}")
     finish(form, require_passkey="no")
     page = ada.read(f"/shop?id={shop}")
-    for words in ("Passkey for a new account Not required", "Passkeys required", "Passkey requirement ended"):
-        assert words in page
+    for phrase in (
+        "Passkey for a new account Not required",
+        "Passkeys required",
+        "Passkey requirement ended",
+    ):
+        assert phrase in page
 
 
 def test_a_password_is_reset_and_a_destination_removed(office, finish):
@@ -177,7 +181,7 @@ def test_an_operator_is_asked_again_if_the_facts_have_changed(office, ada, finis
     assert office.harness.execute(booked) == [(300,)]
 
 
-def test_a_debt_is_repaid(office, ada, finish):
+def test_suspense_credit_can_repay_a_sellers_debt(office, ada, finish):
     available = office.harness.value("SELECT available_minor FROM available_balances WHERE seller_id = 's-5'")
     finish("clawback?shop=lantern&seller=s-5", amount=f"{(available + 3_000) / 100:.2f}", currency="EUR")
     a_credit(office.harness, "L-950", 2_000)
@@ -187,7 +191,7 @@ def test_a_debt_is_repaid(office, ada, finish):
     assert "Debt 10.00 EUR" in ada.read(f"/actions/{path}")
 
 
-def test_a_reviewer_compares_names_from_the_confirmation(office, ada, sam):
+def test_reviewer_can_compare_names_from_the_confirmation_page(office, ada, sam):
     harness = office.harness
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)

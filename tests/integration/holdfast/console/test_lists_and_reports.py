@@ -60,7 +60,7 @@ def paged(browser, path, what):
 
 
 @pytest.mark.parametrize(("what", "states"), [("orders", ORDER_STATES), ("withdrawals", ShownWithdrawal)])
-def test_the_state_filters_divide_the_whole_list(ada, what, states):
+def test_each_state_filter_returns_exactly_the_rows_in_that_state(ada, what, states):
     everything = download(ada, f"/{what}.csv")
     for state in states:
         assert download(ada, f"/{what}.csv?state={state}") == [r for r in everything if r["state"] == state]
@@ -95,14 +95,14 @@ def test_sellers_are_listed_with_their_balances_also_before_they_enrol(office, a
     assert paged(ada, "/sellers", "seller") == [*((SHOP, f"s-{n}") for n in range(1, 6)), ("other", FORMULA)]
 
 
-def test_a_complaint_stays_text_on_the_page_and_in_a_spreadsheet(ada):
+def test_complaint_with_a_formula_is_escaped_in_the_csv(ada):
     assert COMPLAINT in ada.get("/disputes?shop=other").text
     [row] = download(ada, "/disputes.csv?shop=other")
     assert (row["complaint"], row["frozen"]) == (f"'{COMPLAINT}", "12.34")
 
 
 @pytest.mark.parametrize(
-    ("path", "status", "says"),
+    ("path", "status", "expected_text"),
     [
         ("/orders?shop=nobody", 404, "There is no shop nobody."),
         ("/reports/journal.csv?shop=nobody", 404, "There is no shop nobody."),
@@ -112,10 +112,10 @@ def test_a_complaint_stays_text_on_the_page_and_in_a_spreadsheet(ada):
         ("/reports/sellers.csv?to=31.1.2026", 400, "is not a date."),
     ],
 )
-def test_a_bad_filter_is_explained(ada, path, status, says):
+def test_a_bad_filter_is_explained(ada, path, status, expected_text):
     response = ada.get(path)
     assert response.status_code == status
-    assert says in text_of(response)
+    assert expected_text in text_of(response)
 
 
 def test_a_shops_page_has_its_balances_and_terms(office, ada):
@@ -128,7 +128,7 @@ def test_a_shops_page_has_its_balances_and_terms(office, ada):
     assert ada.get("/shop?id=nobody").status_code == 404
 
 
-def test_the_journal_names_orders_and_withdrawals_and_adds_up_to_the_trial_balance(office, ada):
+def test_journal_names_its_records_and_matches_the_trial_balance(office, ada):
     journal = download(ada, "/reports/journal.csv?shop=lantern")
     assert len(journal) == 2 * office.harness.value("SELECT count(*) FROM postings WHERE shop_id = 'lantern'")
     assert all(bool(row["order_id"]) != bool(row["withdrawal_id"]) for row in journal)
@@ -188,7 +188,7 @@ def test_files_are_named_after_their_shop_seller_and_period(ada):
     assert file_name(ada, '/orders.csv?shop=lantern&seller=a/"é') == "orders-lantern-a___.csv"
 
 
-def test_an_endless_export_is_streamed_and_an_abandoned_one_frees_its_connection(office, ada, monkeypatch):
+def test_export_is_streamed_and_frees_its_connection_when_abandoned(office, ada, monkeypatch):
     def endless(connection, *_):
         return Export(["n"], (), iter(lambda: {"n": "x" * 1_000}, None))
 

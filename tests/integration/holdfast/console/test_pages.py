@@ -1,4 +1,4 @@
-"""What the console's pages say, and that text from outside stays text."""
+"""The content of the console's pages, and the escaping of untrusted text."""
 
 import csv
 import html
@@ -52,7 +52,7 @@ def following(browser, path, label):
         path = found and html.unescape(found[1])
 
 
-def test_every_page_opens_for_every_role_and_shows_no_secret_or_account(office, ada, sam):
+def test_every_page_opens_for_every_role_without_secrets_or_account_numbers(office, ada, sam):
     pages = pages_of(office.books)
     # These need an action first, and have their own tests.
     others = {"/login", "/proposal", "/settlement", "/payout", "/actions/{name}"}
@@ -67,7 +67,7 @@ def test_every_page_opens_for_every_role_and_shows_no_secret_or_account(office, 
             assert not re.search(rf"{ACCOUNT}|argon2|<script|style=", response.text), path
 
 
-def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do(office, ada):
+def test_overview_shows_liabilities_bank_cover_and_open_tasks(office, ada):
     text = ada.read("/")
     held = """SELECT sum(h.amount_minor - refunded_minor) FROM holds AS h JOIN payments USING (payment_id)
               WHERE h.state IN ('held', 'frozen') AND funded_at IS"""
@@ -90,7 +90,7 @@ def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do
     assert "Withdrawal w-90 seller s-1: limit per withdrawal, seller limit 1,500.00 EUR" in reviews
 
 
-def test_the_bank_check_is_only_as_recent_as_its_oldest_client_account(office, ada):
+def test_overview_dates_the_bank_check_by_the_oldest_client_account(office, ada):
     harness = office.harness
     harness.execute("""INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)
                        VALUES ('sim', 'SECOND', 'SECOND', 'EUR', 'clients', false)""")
@@ -127,7 +127,7 @@ def test_the_reason_of_an_automatic_pause_has_its_accounts_masked(office, ada):
     assert "sim/NL41…0001: -5.00 EUR on 2026-01-02; sim/…9012: -1.00 EUR" in ada.read("/bank")
 
 
-def test_daily_totals_are_the_same_when_read_in_steps(office):
+def test_incrementally_read_daily_totals_equal_a_full_read(office):
     reader = FlowReader()
     with office.harness.engine.connect() as connection:
         first = reader.read(connection)
@@ -151,7 +151,7 @@ def test_every_kind_of_task_lists_its_cases(office):
 
 
 @pytest.mark.parametrize(
-    ("wanted", "path", "says"),
+    ("wanted", "path", "expected_text"),
     [
         ("o-1000", "/order", "is held for s-1 until the protection period ends on"),
         (" o-1001 ", "/order", "frozen because a dispute is open."),
@@ -192,10 +192,10 @@ def test_every_kind_of_task_lists_its_cases(office):
         ("%", "/search", "Nothing matches."),
     ],
 )
-def test_one_box_finds_each_kind_of_record(ada, wanted, path, says):
+def test_search_finds_each_kind_of_record(ada, wanted, path, expected_text):
     response = ada.get("/search", params={"q": wanted})
     assert response.url.path == path, text_of(response)
-    assert says in text_of(response), text_of(response)
+    assert expected_text in text_of(response), text_of(response)
 
 
 def test_a_transfer_and_an_emitted_event_are_found_by_their_ids(office, ada):
@@ -222,7 +222,7 @@ def test_a_payout_of_the_platform_balance_has_a_page(office, ada):
     assert "its proposal was rejected or has expired" in ada.read(path)
 
 
-def test_a_statement_pages_without_gaps_and_equals_its_csv(office, ada, monkeypatch):
+def test_statement_is_paginated_without_gaps_and_equals_its_csv(office, ada, monkeypatch):
     query = "shop=lantern&id=s-1&from=2020-01-01"
     download = ada.get(f"/seller/statement.csv?{query}")
     assert download.headers["content-disposition"].startswith('attachment; filename="statement-lantern-s-1-')
@@ -277,7 +277,7 @@ def test_a_days_reconciliation_is_shown_item_by_item(office, ada):
     assert "The XML ends inside an entry" in ada.read("/bank/file?id=camt053-truncated.xml")
 
 
-def test_a_body_is_shown_only_on_request_to_finance_or_admin_masked_and_bounded(office, ada, sam):
+def test_quarantined_body_is_masked_truncated_and_refused_to_support(office, ada, sam):
     # The filler is a character that no random token of the page has.
     body = b'{"iban": "NL91ABNA0417164300", "new_password": "a\\"b c", "x": "<b>\x1b\xff' + b"~" * 50_000
     path = f"/quarantine/message?id={a_message(office.harness, body=body)}"
@@ -291,7 +291,7 @@ def test_a_body_is_shown_only_on_request_to_finance_or_admin_masked_and_bounded(
     assert len(max(re.findall("~+", shown.text), key=len)) < quarantine.MAX_BODY_BYTES
 
 
-def test_text_from_outside_stays_text(office, ada):
+def test_untrusted_text_is_escaped_on_every_page(office, ada):
     harness = office.harness
     escaped = quote(HOSTILE, safe="")
     order = an_order(HOSTILE, {HOSTILE: 4_242}, buyer_id=HOSTILE, bank_reference="ODD-1")
@@ -330,7 +330,7 @@ def test_text_from_outside_stays_text(office, ada):
         assert "\u202e" not in page, path
 
 
-def test_bad_addresses_get_a_message_and_never_a_server_error(office, ada):
+def test_malformed_urls_never_cause_a_server_error(office, ada):
     cursor = "WyJ4IiwgIngiXQ=="  # Two texts that are no time and no id.
     for value in ("", "%00", "%FF", "9" * 5_000, "0001-01-01", "9999-12-31", cursor):
         for path in (
@@ -376,7 +376,7 @@ def test_providers_settlements_are_listed_once_there_are_any(office, ada):
     assert f"{provider} po-4711 Not yet 1 123.45 EUR" in ada.read("/bank/file?id=report.csv")
 
 
-def test_money_released_before_its_credit_is_still_owed(office):
+def test_money_released_before_its_bank_credit_counts_as_owed_to_sellers(office):
     harness = office.harness
     shop = harness.a_shop(funding="announced")
     orders = [order_data(splits={"s-1": amount}, currency="NOK") for amount in (1_000, 7_000, 50_000)]
@@ -391,7 +391,7 @@ def test_money_released_before_its_credit_is_still_owed(office):
     assert (nok.incoming, nok.owed_to_sellers, nok.unfunded) == (51_000, 8_000, 50_000)
 
 
-def test_chargebacks_that_sellers_have_borne_are_not_awaited(office):
+def test_chargebacks_borne_by_sellers_do_not_count_as_awaited_credits(office):
     shop = CardShop(office.harness, currency="PLN", fee_bps=1_000)
     held = shop.order(10_000)
     released = shop.order(32_000)
@@ -406,7 +406,7 @@ def test_chargebacks_that_sellers_have_borne_are_not_awaited(office):
     assert re.findall(r"Orders that await their credit (\S+) PLN", text) == ["7.00"]
 
 
-def test_the_bank_page_has_the_items_in_transit_that_make_a_row_add_up(office, ada):
+def test_bank_page_shows_items_in_transit_that_explain_the_difference(office, ada):
     harness = office.harness
     day = office.books.day
     account = "CH-TRANSIT"

@@ -31,7 +31,7 @@ def shop(office):
     return HandlerShop(office.harness, currency="EUR")
 
 
-def test_a_label_has_one_figure_on_all_pages(office, ada, shop):
+def test_seller_figure_is_the_same_on_every_page(office, ada, shop):
     shop.sell(**{"s-1": 9_000})
     execute(shop.harness, ChangeSellerLimits(shop=shop.id, holdback="80.00 EUR"))
     paid_order(shop, 500)
@@ -49,13 +49,13 @@ def test_a_label_has_one_figure_on_all_pages(office, ada, shop):
     assert (row["available"], row["held"]) == ("90.00", "30.00")
 
 
-def test_sums_of_ledger_accounts_do_not_take_the_labels_of_a_sellers_figures(ada):
+def test_ledger_totals_do_not_reuse_the_labels_of_seller_figures(ada):
     for path in ("/", "/shop?id=lantern"):
         assert not re.findall(">(Withdrawable|Held|Unpaid orders)<", ada.get(path).raise_for_status().text)
     assert "Withdrawable" not in ada.read("/withdrawal?shop=lantern&id=w-1")
 
 
-def test_each_row_of_the_list_has_its_own_unpaid_orders(ada, shop):
+def test_seller_list_shows_unpaid_orders_per_seller_and_currency(ada, shop):
     shop.order(splits={"s-1": 100, "s-2": 200})
     shop.order(400, currency="USD")
     HandlerShop(shop.harness, currency="EUR").order(800)
@@ -63,7 +63,7 @@ def test_each_row_of_the_list_has_its_own_unpaid_orders(ada, shop):
     assert unpaid == ["1.00 EUR", "4.00 USD", "2.00 EUR"]
 
 
-def test_a_due_hold_says_that_it_waits_for_a_pause(ada, shop):
+def test_due_hold_shows_that_releases_are_paused(ada, shop):
     due, later, unpaid = (
         order["order_id"] for order in (paid_order(shop, 1), paid_order(shop, 2), shop.order())
     )

@@ -97,7 +97,7 @@ def test_support_sees_that_a_seller_needs_a_passkey_to_be_paid(sam, shop):
         assert ("on the seller page, with a passkey" in sam.read(f"/seller?shop={shop.id}&id=s-1")) is is_on
 
 
-def test_only_the_newest_fifty_are_read(sam, shop):
+def test_seller_page_reads_only_the_newest_fifty_requests(sam, shop):
     shop.harness.execute(
         """INSERT INTO password_attempts (attempt_id, answer_id, shop_id, seller_id, purpose, event_id,
                                           destination_id, state, requested_at, decided_at)

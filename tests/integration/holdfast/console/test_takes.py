@@ -1,4 +1,4 @@
-"""Operators take payments in the console and on the command line, under their own logins."""
+"""Operators download waiting payments as a file ("take" them) in the console and on the command line."""
 
 import json
 import stat
@@ -34,7 +34,7 @@ def resolve(office, ada, ben, file, outcome):
     return lambda: ben.approve(proposal.url.params["id"], office.ben.password)
 
 
-def test_the_to_do_list_has_the_count_sum_and_cut_off_and_a_button_for_finance(connector, ada, sam):
+def test_to_do_list_shows_waiting_payments_with_a_button_for_finance(connector, ada, sam):
     connector.pay("w-2", 10_000)
     overview = ada.read("/")
     assert "2 payments, in all 140.00 EUR" in overview
@@ -43,14 +43,14 @@ def test_the_to_do_list_has_the_count_sum_and_cut_off_and_a_button_for_finance(c
     assert "Take the payments" not in sam.read("/")
 
 
-def test_an_operator_without_the_role_finance_takes_nothing(connector, sam):
+def test_taking_payments_requires_the_finance_role(connector, sam):
     with answering(connector):
         response = sam.submit("/bank/take")
     assert "needs the role finance" in response.text
     assert connector.kept.names() == set()
 
 
-def test_a_download_is_repeated_for_the_takers_login_and_for_no_other(office, connector, file, ada, ben):
+def test_only_the_operator_who_took_a_file_can_download_it(office, connector, file, ada, ben):
     first = ada.submit(f"/bank/download?id={file}")
     with office.logged_in(office.ada) as later:
         second = later.submit(f"/bank/download?id={file}")
@@ -68,7 +68,7 @@ def test_a_restarted_console_has_no_download_and_names_the_remedy(office, file):
     assert "resend" in response.text
 
 
-def test_a_take_that_outlasts_its_response_is_found_by_reloading(connector, ada, monkeypatch):
+def test_slowly_written_payment_file_appears_after_a_reload(connector, ada, monkeypatch):
     monkeypatch.setattr(taking, "_WAIT_SECONDS", 0)
     assert "still being written" in ada.submit("/bank/take").text
     monkeypatch.undo()
@@ -79,7 +79,7 @@ def test_a_take_that_outlasts_its_response_is_found_by_reloading(connector, ada,
     assert file in ada.read("/bank/taken")
 
 
-def test_the_signers_page_shows_accounts_only_through_a_logged_disclosure(connector, file, ben, sam):
+def test_payment_file_page_shows_accounts_only_through_a_logged_disclosure(connector, file, ben, sam):
     page = ben.read(f"/bank/file?id={file}")
     assert f"File id {file} Payments 1 Sum 40.00 EUR" in page
     assert iso.BUYERS not in page
@@ -92,7 +92,7 @@ def test_the_signers_page_shows_accounts_only_through_a_logged_disclosure(connec
     assert "Bank file payees shown" in ben.read("/activity")
 
 
-def test_a_cancelled_file_begins_with_do_not_sign_and_has_no_download(office, file, ada, ben):
+def test_cancelled_file_warns_against_signing_and_cannot_be_downloaded(office, file, ada, ben):
     approve = resolve(office, ada, ben, file, "cancel")
     approve()
     page = ben.read(f"/bank/file?id={file}")
@@ -100,7 +100,7 @@ def test_a_cancelled_file_begins_with_do_not_sign_and_has_no_download(office, fi
     assert ada.submit(f"/bank/download?id={file}").status_code == 409
 
 
-def test_a_proposal_about_an_earlier_take_does_not_cancel_the_next_one(office, connector, file, ada, ben):
+def test_stale_cancel_proposal_does_not_cancel_a_resent_payment(office, connector, file, ada, ben):
     approve_cancel = resolve(office, ada, ben, file, "cancel")
     approve_resend = resolve(office, ada, ben, file, "resend")
     approve_resend()
@@ -112,7 +112,9 @@ def test_a_proposal_about_an_earlier_take_does_not_cancel_the_next_one(office, c
     assert connector.query("SELECT state FROM connector.transfers") == ["pending"]
 
 
-def test_the_command_saves_the_files_for_their_owner_only(office, connector, tmp_path, monkeypatch, capsys):
+def test_take_command_saves_files_readable_only_by_their_owner(
+    office, connector, tmp_path, monkeypatch, capsys
+):
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.ben.url)
     with answering(connector):
         assert main(["bank", "files", "take", str(tmp_path / "downloads"), "--json"]) == 0
@@ -126,7 +128,9 @@ def test_the_command_saves_the_files_for_their_owner_only(office, connector, tmp
     assert "no payment waits" in capsys.readouterr().err
 
 
-def test_the_command_takes_nothing_if_it_cannot_save(office, connector, tmp_path, monkeypatch, capsys):
+def test_take_command_leaves_payments_waiting_if_it_cannot_save(
+    office, connector, tmp_path, monkeypatch, capsys
+):
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.ben.url)
     assert main(["bank", "files", "take", str(tmp_path / "bank.toml" / "downloads")]) == 1
     assert "nothing was taken" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""What the to-do list and the suspense page find, and when an item goes again."""
+"""What the to-do list and the suspense page show, and when an item disappears."""
 
 import os
 import re
@@ -36,7 +36,7 @@ def entry(office, name):
         ("SEK", 0, [{"kind": "other", "gross": -700}], 1_300),
     ],
 )
-def test_the_missing_deposit_is_exactly_what_funds_every_order(  # noqa: PLR0917
+def test_reported_missing_deposit_is_exactly_enough_to_fund_every_order(  # noqa: PLR0917
     office, ada, currency, paid_in, others, expected
 ):
     shop = CardShop(office.harness, currency=currency)
@@ -63,7 +63,7 @@ def test_several_currencies_share_one_table(office, ada):
     assert "JPY 0 0 0 0 0 5,000" in text
 
 
-def test_a_process_is_listed_until_it_runs_and_again_once_it_stops(office, ada):
+def test_process_is_listed_as_stopped_only_while_it_is_not_running(office, ada):
     def wait_until(*, is_listed):
         deadline = time.monotonic() + 60
         while ("approvals" in ada.read("/todo?kind=stopped_processes")) != is_listed:
@@ -86,7 +86,7 @@ def test_a_process_is_listed_until_it_runs_and_again_once_it_stops(office, ada):
     wait_until(is_listed=True)
 
 
-def test_a_statement_is_missing_after_the_longest_weekend_or_while_it_lacks_entries(office, ada):
+def test_statement_is_reported_missing_after_five_days_or_while_incomplete(office, ada):
     def listed(change):
         office.harness.execute(f"UPDATE bank_statements SET {change}")
         return ada.read("/todo?kind=missing_statements")
@@ -118,7 +118,7 @@ def test_a_statement_is_missing_after_the_longest_weekend_or_while_it_lacks_entr
         ("Investigate a failed audit", "SELECT note_full_audit(0, false)", "SELECT note_full_audit(0, true)"),
     ],
 )
-def test_an_item_links_to_its_list_and_goes_with_its_cause(office, ada, title, cause, end):
+def test_to_do_item_links_to_its_list_and_disappears_once_resolved(office, ada, title, cause, end):
     office.harness.execute(cause)
     path = ada.get("/").text.partition(f'">{title}')[0].rpartition('href="')[2]
     text = ada.read(path)
@@ -155,7 +155,7 @@ _SOON = {"until": 29}
         ({"until": -8}, [], False),
     ],
 )
-def test_an_expiring_key_is_listed_unless_others_take_over_in_time(office, key, others, is_listed):
+def test_expiring_key_is_listed_unless_another_replaces_it_in_time(office, key, others, is_listed):
     add = sql("""
         INSERT INTO sender_keys (key_id, sender_kind, sender_id, scheme, public_key, scopes, is_bearer,
                                  not_before, not_after, revoked_at)
@@ -173,7 +173,7 @@ def test_an_expiring_key_is_listed_unless_others_take_over_in_time(office, key, 
     assert any(key_id in case["detail"] for case in cases) == is_listed
 
 
-def test_the_failed_checks_of_an_incremental_audit_are_listed_until_they_pass(office, ada, monkeypatch):
+def test_failed_incremental_audit_checks_are_listed_until_they_pass(office, ada, monkeypatch):
     def audit(change_minor):
         office.harness.execute(
             f"UPDATE available_balances SET available_minor = available_minor + {change_minor}"
@@ -186,7 +186,7 @@ def test_the_failed_checks_of_an_incremental_audit_are_listed_until_they_pass(of
     assert [audit(0), audit(1), audit(0), audit(-1)] == [False, True, True, False]
 
 
-def test_a_transfer_that_quotes_two_orders_is_offered_their_split_and_no_other_order(office, ada):
+def test_credit_quoting_two_orders_is_offered_a_split_between_them(office, ada):
     add_suspense(office.harness)
     response = ada.get("/suspense?id=L-910")
     text = ada.read("/suspense?id=L-910")
@@ -197,7 +197,7 @@ def test_a_transfer_that_quotes_two_orders_is_offered_their_split_and_no_other_o
     assert [hint.order for hint in entry(office, "L-910").hints] == ["o-3001", "o-3002"]
 
 
-def test_every_quoted_order_is_listed_whatever_its_state_and_however_it_is_written(office, ada):
+def test_every_quoted_order_is_listed_in_any_state_or_spelling(office, ada):
     harness = office.harness
     orders = unpaid_orders(harness, o_40=100, **{f"o_40{n}": 100 for n in range(8)})
     harness.send_bank_events(bank_credited(credit_data(orders[1])))

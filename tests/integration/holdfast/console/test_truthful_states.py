@@ -103,7 +103,7 @@ def test_a_sellers_unpaid_orders_are_not_shown_as_held(ada, paying):
     assert "104.00" not in page
 
 
-def test_an_order_is_refunded_only_once_the_buyer_has_the_money(ada, paying, rejecting):
+def test_order_is_shown_as_refunded_only_once_the_refund_is_paid(ada, paying, rejecting):
     shop, order = an_order(rejecting)
     rejecting.send_buyer_requests(refund_requested(shop, order, {"s-1": 123_450}, refund_id="r-1"))
     badge, headline, timeline = read(ada, "order", shop, order["order_id"])
@@ -126,7 +126,7 @@ def test_an_order_is_refunded_only_once_the_buyer_has_the_money(ada, paying, rej
     )
 
 
-def test_rejected_requests_and_a_cancelled_order_read_as_such(ada, paying):
+def test_rejected_requests_and_cancelled_orders_are_shown_as_such(ada, paying):
     shop, order = an_order(paying, paid=False)
     paying.send_buyer_requests(order_cancelled(shop, order))
     paying.send_buyer_requests(dispute_opened(shop, order, dispute_id="d-1"))
@@ -139,7 +139,7 @@ def test_rejected_requests_and_a_cancelled_order_read_as_such(ada, paying):
     ]
 
 
-def test_a_recalled_order_that_is_cancelled_is_not_said_to_be_unpaid(ada, paying):
+def test_cancelled_order_with_a_recalled_transfer_is_shown_as_charged_back(ada, paying):
     shop, order = an_order(paying)
     paying.send_bank_events(bank_debited(debit_data(order)))
     paying.send_buyer_requests(order_cancelled(shop, order))
@@ -176,7 +176,7 @@ def test_a_return_that_only_the_provider_reports_is_no_chargeback(ada, paying, i
     assert "chargeback" not in text_of(ada.get("/seller", params={"shop": shop.id, "id": "s-1"}))
 
 
-def test_a_partial_chargeback_after_the_release_is_shown_with_its_commission(ada, paying):
+def test_partial_chargeback_after_release_shows_the_sellers_share(ada, paying):
     shop = CardShop(paying, currency="EUR", fee_bps=1_000)
     shop.settle(line("payment", order := shop.order(100_00)))
     shop.release(order)
@@ -203,7 +203,7 @@ def test_each_deduction_after_the_release_is_named_with_its_cause(ada, paying):
     assert "Operators clawed back 5.00 EUR." in headline
 
 
-def test_a_disputed_order_without_its_transfer_says_first_that_it_is_frozen(ada, paying):
+def test_headline_of_an_unfunded_disputed_order_begins_with_its_freeze(ada, paying):
     shop, order = an_order(paying, paid=False)
     paying.send_buyer_requests(dispute_opened(shop, order, dispute_id="d-1"))
     _, headline, timeline = read(ada, "order", shop, order["order_id"])
@@ -212,7 +212,8 @@ def test_a_disputed_order_without_its_transfer_says_first_that_it_is_frozen(ada,
     assert "(but it is frozen: a dispute is open; also, the bank's credit has not arrived)" in timeline
 
 
-def test_a_card_refund_awaits_the_provider_and_the_journal_names_its_order(ada, paying):
+def test_card_refund_is_shown_as_pending_until_the_provider_settles_it(ada, paying):
+    """The journal also gives the order's id on the refund's postings."""
     shop = CardShop(paying, currency="EUR")
     order = shop.order(10_000)
     shop.settle(line("payment", order))
@@ -254,7 +255,7 @@ def test_a_withdrawal_in_review_is_not_withdrawn(ada):
     assert "Withdrawal Paid w-5" in statement
 
 
-def test_an_accepted_payout_is_listed_under_what_holds_it(ada, paying):
+def test_blocked_payout_is_listed_under_the_reason_that_blocks_it(ada, paying):
     platform = paying.platform(shop := paying.a_shop())
     seller = paying.a_seller(platform, available=5_000)
     paying.execute("INSERT INTO payout_pauses VALUES (:shop, now(), 'relay', 'checks')", shop=shop)
@@ -282,7 +283,7 @@ def test_a_card_surplus_is_shown_until_it_is_refunded(ada, paying):
     assert "owed to the buyer" not in ada.read(path)
 
 
-def test_a_cart_shows_each_share_its_net_commission_and_a_duplicate(
+def test_cart_shows_each_shares_net_commission_and_a_duplicate_payment(
     ada, paying, database_url, monkeypatch, capsys
 ):
     shop = HandlerShop(paying, fee_bps=1_000)
@@ -385,7 +386,7 @@ def test_a_cart_names_the_seller_whose_delivery_it_waits_for(ada, paying):
     assert re.findall(r"Delivery postponed for (\w)", timeline) == ["b", "a"]
 
 
-def test_the_details_of_a_refunded_order_have_the_headlines_amount(ada, paying):
+def test_refunded_orders_details_agree_with_its_headline(ada, paying):
     shop = HandlerShop(paying, currency="EUR", fee_bps=1_000)
     paying.send_bank_events(bank_credited(credit_data(order := shop.order(100_00))))
     paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 40_00}))
@@ -434,7 +435,7 @@ def test_a_card_order_waits_for_its_provider_and_not_for_the_bank(ada, paying, t
     assert "provider reported a different amount: see `holdfast provider lines`" in trace(shop, order)
 
 
-def test_money_that_is_held_back_or_below_the_minimum_is_not_called_withdrawable(ada, paying):
+def test_seller_page_explains_a_holdback_and_a_balance_below_the_minimum(ada, paying):
     shop = paying.a_shop()
     seller = paying.a_seller(paying.platform(shop), available=5_000)
     execute(paying, ChangeSellerLimits(shop=shop, minimum="20.00 CNY", holdback="40.00 CNY"))
@@ -468,7 +469,7 @@ def test_a_suspended_shops_seller_cannot_request_a_withdrawal(ada, paying):
     assert "The shop is suspended." in ada.read(page)
 
 
-def test_an_order_does_not_show_the_actions_on_a_seller_with_the_same_id(ada, paying):
+def test_order_timeline_omits_actions_on_a_seller_with_the_same_id(ada, paying):
     shop = paying.a_shop()
     paying.released_order(shop, order_id="1001", splits={"1001": 5_000}, currency="EUR")
     ada.run(f"/actions/freeze?shop={shop}&seller=1001", why="Checks", reason="review")

@@ -26,7 +26,10 @@ BIN = Path(sys.executable).parent
 
 
 class Machine:
-    """A shell on the machine that Holdfast is installed on, with this test's values for the page's."""
+    """
+    A shell on the machine that Holdfast is installed on. It replaces the page's example values with the
+    test's.
+    """
 
     def __init__(self, servers, folder, endpoint):
         self.servers = servers

@@ -32,7 +32,9 @@ def site(tmp_path):
         yield made
 
 
-def test_the_old_password_publishes_the_new_types(site):
+def test_init_lets_a_shops_broker_user_publish_new_event_types(site):
+    """The shop keeps its password."""
+
     def refused():
         url = site.servers.rabbitmq.url_of("shop.acme", PASSWORD)
         return {name for name in current_types() if not tries(url, writes("holdfast.inbound", name))}

@@ -59,7 +59,7 @@ def endpoint():
         yield server
 
 
-def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
+def test_install_page_leads_to_an_order_and_a_paid_withdrawal(
     servers, endpoint, tmp_path, monkeypatch, capsys
 ):
     servers.reset()
@@ -149,7 +149,7 @@ def run_the_jobs(machine, monkeypatch, capsys):
             return cli.main(list(arguments)), "".join(capsys.readouterr())
 
     for job in JOBS:
-        folder = [str(machine.folder / job.name)] * job.has_folder
+        folder = [str(machine.folder / job.name)] if job.has_folder else []
         exit_code, printed = run(job.login.name, *job.arguments, *folder)
         assert exit_code == 0 or "no statement has been closed" in printed, printed
     exit_code, printed = run("audit", "shop", "add", "mine", "--reference-prefix", "MINE")
@@ -162,7 +162,7 @@ def not_checked(report):
 
 
 def check_as_an_operator(machine):
-    """The page's checks pass with her login, and their broker user can neither read nor publish."""
+    """The page's checks pass with an operator's login, and their broker user can neither read nor publish."""
     log_in, load, doctor, verify = commands_under("Check the installation")
     shell = f"{log_in}; {load}"
     report = json.loads(machine.run(f"{shell}; {doctor} --json"))
@@ -190,7 +190,7 @@ def check_as_an_operator(machine):
 
 
 def assert_late_transfer_is_held(servers, endpoint):
-    """The page's order was paid on its sixth day, and gets all its five days from then."""
+    """The page's order was paid on its sixth day, and still gets its full five days of protection."""
 
     def received():
         return {json.loads(body)["type"] for body, _ in endpoint.received}
@@ -314,7 +314,7 @@ class TestEmptyServers:
             ("CREATE ROLE holdfast_relay_login", ["ada", "ben"], "the login holdfast_relay_login exists"),
         ],
     )
-    def test_a_refusal_comes_before_any_change(
+    def test_invalid_setup_is_refused_before_any_change(
         self, servers, init, first, tmp_path, prepare, operators, expected
     ):
         servers.sql(prepare)
@@ -342,7 +342,7 @@ class TestEmptyServers:
         monkeypatch.setenv("HOLDFAST_BROKER_STREAMS", "true")
         assert "has HOLDFAST_BROKER_STREAMS=false, not true" in init(tmp_path)[1]
 
-    def test_a_lost_key_of_the_seller_page_is_replaced_as_advised(
+    def test_lost_seller_page_key_can_be_replaced_as_advised(
         self, servers, init, first, tmp_path, monkeypatch, capsys
     ):
         def enable_the_page(*earlier):
@@ -389,9 +389,7 @@ class TestEmptyServers:
             servers.sql(remedy)
         assert init(tmp_path, *options)[0] == 0
 
-    def test_an_unknown_authority_a_wrong_port_and_a_second_run_are_refused(
-        self, servers, init, first, tmp_path
-    ):
+    def test_untrusted_ca_wrong_port_and_concurrent_run_are_refused(self, servers, init, first, tmp_path):
         exit_code, printed = init(tmp_path)
         assert exit_code == 1, printed
         assert "name the certificate authority with --ca-file" in printed, printed
@@ -436,7 +434,7 @@ class TestManagedServers:
         servers.rabbitmq._evaluate(limit.format(MAX_MESSAGE_BYTES))
 
     @pytest.mark.usefixtures("hosted")
-    def test_init_adapts_to_them(self, servers, init, tmp_path, monkeypatch):
+    def test_init_succeeds_on_hosted_servers_behind_a_pooler(self, servers, init, tmp_path, monkeypatch):
         folder = tmp_path / "etc"
         options = ("--ca-file", ThrowawayCa(tmp_path, "private").file, "--broker-url", servers.broker_url)
         options += ("--bank-url", "https://localhost:1", "--operator", "ada", "--operator", "ben")
@@ -503,7 +501,7 @@ class TestInterruptedInstallation:
                 assert then.items() <= now.items(), f"a secret was replaced by: {steps[0].description}"
         return folder
 
-    def test_it_is_complete(self, servers, folder):
+    def test_resumed_init_completes_the_installation(self, servers, folder):
         assert servers.sql("SELECT login FROM operators ORDER BY 1", "holdfast") == [("ada",), ("ben",)]
         assert servers.sql("SELECT production FROM deployment", "holdfast") == [(True,)]
         with database_engine(owner_url(servers, folder)) as engine, engine.connect() as connection:
@@ -554,8 +552,8 @@ class TestInterruptedInstallation:
         needed |= {("holdfast-approvals", "sellers-public-key"), ("holdfast-ca", "ca.pem")}
         assert needed == {(name, key) for name in made for key in made[name]}
 
-    def test_a_later_run_adds_only_what_is_missing(self, servers, init, folder):
-        """A release has added the process `query`, and a permission of the relay's."""
+    def test_later_init_adds_only_what_is_missing(self, servers, init, folder):
+        """As after a release that adds the process `query` and a broker permission for the relay."""
         (folder / "query.env").unlink()
         servers.sql("DROP OWNED BY holdfast_query_login; DROP ROLE holdfast_query_login", "holdfast")
         servers.api("DELETE", "users/holdfast-query")
@@ -604,7 +602,7 @@ class TestInterruptedInstallation:
         assert exit_code == 0, printed
         assert f"bank key add hausbank --ed25519 {public_key}" in printed, printed
 
-    def test_after_a_rollback_it_keeps_the_newer_releases_permissions(self, servers, init, folder):
+    def test_init_after_a_rollback_keeps_the_newer_releases_broker_permissions(self, servers, init, folder):
         path = "permissions/holdfast/holdfast-escrow"
         own = servers.api("GET", path)
         newer = own | {"read": f"{own['read']}|^next$"}
@@ -617,7 +615,7 @@ class TestInterruptedInstallation:
         assert init(folder)[0] == 0
         assert servers.api("GET", path) == own
 
-    def test_a_second_installation_on_its_broker_follows_the_advice(
+    def test_second_installation_on_the_same_broker_needs_its_own_schema(
         self, servers, init, folder, tmp_path, monkeypatch
     ):
         (verifier := tmp_path / "verifier").write_text(make_verifier(servers.password))
@@ -660,7 +658,7 @@ class TestInterruptedInstallation:
             ("escrow.env", "BROKER_URL", "no value", "escrow.env, line 2"),
         ],
     )
-    def test_a_lost_or_wrong_secret_stops_it(
+    def test_init_refuses_a_lost_or_wrong_secret(
         self, servers, init, folder, tmp_path, pattern, line, replacement, expected
     ):
         shutil.copytree(folder, tmp_path, dirs_exist_ok=True)
@@ -672,7 +670,9 @@ class TestInterruptedInstallation:
         assert expected in printed, printed
         assert state_of(servers, tmp_path) == before
 
-    def test_an_empty_folder_or_another_database_stops_it(self, servers, init, folder, tmp_path, monkeypatch):
+    def test_init_refuses_an_empty_folder_or_conflicting_options(
+        self, servers, init, folder, tmp_path, monkeypatch
+    ):
         exit_code, printed = init(tmp_path, "--ca-file", servers.ca.file)
         assert exit_code == 1, printed
         assert "secrets that are in use are missing" in printed, printed
@@ -711,7 +711,9 @@ class TestTwoInstallationsInOneDatabase:
                 step.run()
         return folders
 
-    def test_both_process_an_order_at_the_same_time(self, servers, folders, monkeypatch, capsys):
+    def test_both_installations_process_an_order_at_the_same_time(
+        self, servers, folders, monkeypatch, capsys
+    ):
         def run_as(operator, schema, *arguments):
             url = with_ca_file(servers.database_url(f"{operator}_{schema}"), str(servers.ca.file))
             monkeypatch.setenv("HOLDFAST_DATABASE_URL", url)
@@ -764,7 +766,7 @@ class TestTwoInstallationsInOneDatabase:
     @pytest.mark.parametrize(
         ("own", "foreign"), [("public", "north', 'north_connector"), ("north", "public', 'connector")]
     )
-    def test_no_login_has_a_privilege_in_the_other(self, servers, folders, own, foreign):
+    def test_no_login_has_a_privilege_in_the_other_installations_schema(self, servers, folders, own, foreign):
         """Only functions that run with the caller's own privileges are open to everybody, in `public`."""
         urls = [read_file(path).get("HOLDFAST_DATABASE_URL") for path in folders[own].glob("*.env")]
         logins = {login_of(url).name for url in urls if url} - {""} | {f"ada_{own}", f"ben_{own}"}
@@ -795,7 +797,7 @@ class TestTwoInstallationsInOneDatabase:
             with psycopg.connect(url) as connection, pytest.raises(psycopg.errors.InsufficientPrivilege):
                 connection.execute(statement.format(other))
 
-    def test_a_later_run_keeps_its_schema_and_a_third_needs_its_own_virtual_host(
+    def test_init_keeps_the_folders_schema_and_refuses_a_shared_virtual_host(
         self, servers, init, folders, tmp_path, monkeypatch
     ):
         exit_code, printed = init(folders["north"], "--dry-run", "--json")

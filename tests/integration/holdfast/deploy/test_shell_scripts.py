@@ -22,7 +22,7 @@ def assert_clean(*scripts):
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
-def test_the_script_for_one_machine_is_clean():
+def test_one_machine_script_passes_shellcheck():
     files = [path for path in sorted((CHECKOUT / "one-machine").rglob("*")) if path.is_file()]
     scripts = [path for path in files if path.suffix == ".sh" or path.read_bytes().startswith(b"#!")]
     assert {"holdfast-machine", "common.sh"} <= {path.name for path in scripts}
@@ -30,7 +30,7 @@ def test_the_script_for_one_machine_is_clean():
 
 
 @pytest.mark.parametrize("has_connector", [False, True])
-def test_the_backup_script_is_clean(tmp_path, has_connector):
+def test_backup_script_passes_shellcheck(tmp_path, has_connector):
     backup = WITHOUT_CONNECTOR
     if has_connector:
         backup = replace(

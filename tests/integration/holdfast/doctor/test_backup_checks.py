@@ -102,7 +102,7 @@ def server(archiving):
     return archiving
 
 
-def test_a_failure_is_reported_with_its_backlog_until_the_archiver_recovers(server):
+def test_archiver_failure_is_reported_with_its_backlog_until_it_recovers(server):
     server.configure(archive_command="false")
     server.complete_segments(3)
     wait_until(lambda: server.gauges()[FAILS], "the failure is counted")
@@ -117,7 +117,7 @@ def test_a_failure_is_reported_with_its_backlog_until_the_archiver_recovers(serv
     assert (server.gauges()[WAITING], server.examine()["archiving"].level) == (0, "ok")
 
 
-def test_a_command_that_hangs_shows_as_a_backlog(server):
+def test_hanging_archive_command_shows_as_a_backlog(server):
     gate = server._data / "gate"
     server.configure(archive_command="until test -e gate; do sleep 0.05; done")
     try:
@@ -135,7 +135,7 @@ def test_archive_mode_without_a_command_is_a_failure(server):
 
 
 @pytest.mark.release
-def test_the_history_file_of_a_long_backup_is_no_backlog(server):
+def test_backup_history_file_does_not_count_as_a_backlog(server):
     with psycopg.connect(server.url("postgres"), autocommit=True) as connection:
         is_old = connection.info.server_version < 150_000
         connection.execute(
@@ -154,7 +154,7 @@ def test_the_history_file_of_a_long_backup_is_no_backlog(server):
     assert not server.gauges().get(WAITING)
 
 
-def test_a_refused_wal_function_costs_only_the_backlog(server):
+def test_missing_wal_function_privilege_omits_only_the_backlog_gauge(server):
     server.run("REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC")
     try:
         gauges = server.gauges()
@@ -164,7 +164,7 @@ def test_a_refused_wal_function_costs_only_the_backlog(server):
     assert (gauges[FAILS], gauges.get(WAITING), found["archiving"].level) == (0, None, "ok")
 
 
-def test_a_backup_is_missing_then_recent_then_overdue_then_no_longer_expected(server):
+def test_backup_check_reports_missing_recent_overdue_and_unexpected_backups(server):
     server.configure(holdfast__database_backup_hours=26, holdfast__files_backup_hours=0.5)
     assert server.examine()["backups"].level == "warning", "the server has only just started"
     assert [(finding.level, finding.detail) for finding in server.examine_later()] == [
@@ -194,7 +194,7 @@ def test_a_backup_is_missing_then_recent_then_overdue_then_no_longer_expected(se
     assert [name for name in server.gauges() if "backup" in name] == []
 
 
-def test_a_mistyped_limit_is_an_error_and_keeps_the_alert_on(server):
+def test_mistyped_backup_age_limit_is_an_error_and_keeps_alerting(server):
     server.record_backup("database")
     server.configure(holdfast__database_backup_hours="26h")
     found = server.examine()["backups"]
@@ -218,7 +218,7 @@ def test_a_standby_with_the_primarys_configuration_reports_nothing(server, tmp_p
         shutil.rmtree(standby.folder, ignore_errors=True)
 
 
-def test_a_server_that_does_not_archive_is_warned_only_if_it_expects_a_backup(engine):
+def test_disabled_archiving_is_a_warning_only_if_backups_are_expected(engine):
     with engine.connect() as connection:
         assert [finding.level for finding in check_backups(connection, None)] == ["ok", "ok"]
         connection.execute(text("SET LOCAL holdfast.database_backup_hours = 26"))

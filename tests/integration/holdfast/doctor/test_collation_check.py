@@ -35,7 +35,7 @@ def versioned(database_url):
         admin.execute(f'DROP DATABASE "{name}" WITH (FORCE)')
 
 
-def test_a_changed_version_is_a_warning_until_the_remedy_is_followed(database_url, versioned):
+def test_changed_collation_version_is_a_warning_until_the_remedy_is_followed(database_url, versioned):
     assert examine(database_url) == []
     if versioned is not None:
         assert examine(versioned) == []

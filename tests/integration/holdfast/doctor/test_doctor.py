@@ -41,9 +41,9 @@ from tests.workflow_support.harness import Harness
 from workers.ordering.store import DeferredCommand, insert_deferred_commands
 
 WITHIN_SECONDS = 15.0
-# What every run shows, whatever is broken.
+# The checks that every run reports, whatever is broken.
 ALWAYS = {"settings", "database", "broker", "topology", "bank"}
-OF_A_WORKING_DATABASE = {
+DATABASE_CHECKS = {
     "writes",
     "clock",
     "schema",
@@ -73,7 +73,7 @@ def broker(test_servers: Any) -> PrivateRabbitMQ:
 
 
 @pytest.fixture(params=["AMQP alone", "the management API, too"])
-def seen_through(
+def monitored_broker(
     request: pytest.FixtureRequest, broker: PrivateRabbitMQ, monkeypatch: pytest.MonkeyPatch
 ) -> PrivateRabbitMQ:
     """The broker, with and without a URL of its management API."""
@@ -83,7 +83,7 @@ def seen_through(
 
 
 def examine(holdfast: Holdfast) -> Checks:
-    """Run `holdfast doctor`; it is in time, and every line that is wrong says what to do."""
+    """Run `holdfast doctor`; check that it finishes in time and that every failed check has a remedy."""
     began = time.monotonic()
     ran = holdfast("doctor", "--json")
     assert time.monotonic() - began < WITHIN_SECONDS
@@ -107,7 +107,7 @@ def test_write_access_is_probed_by_a_rolled_back_write(set_up: Holdfast, engine:
         assert connection.execute(text("SELECT count(*) FROM operator_actions")).scalar_one() == before
 
 
-def test_deferred_work_is_explained_by_its_queue_and_its_silent_consumer(
+def test_stuck_deferred_work_names_its_queue_and_unresponsive_consumer(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     assert examine(set_up)["deferred work"]["level"] == "ok"
@@ -136,18 +136,18 @@ def test_deferred_work_is_explained_by_its_queue_and_its_silent_consumer(
     assert f"bank-events process {os.getpid()} on" in silent["detail"]
 
 
-def test_a_read_only_database_is_found(set_up: Holdfast, database_url: str) -> None:
+def test_read_only_database_is_reported(set_up: Holdfast, database_url: str) -> None:
     with read_only_database(database_url):
         checks = examine(set_up)
     assert "read-only" in checks["writes"]["detail"]
     assert "demoted" in checks["writes"]["remedy"]
     assert checks["database"]["ok"]
-    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks.keys() >= DATABASE_CHECKS
 
 
 @pytest.fixture
 def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
-    """The file of a table is on a disk without room: its server reads it and can't make it longer."""
+    """Put a table's file on a full disk, so that the server can read it but not extend it."""
     with psycopg.connect(database_url, autocommit=True) as connection:
         # Empty and new: no page of it is in the server's memory, which would be found beyond its end.
         connection.execute("TRUNCATE operator_actions")
@@ -171,15 +171,15 @@ def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
 
 
 @pytest.mark.typed_names
-def test_a_full_disk_of_the_database_is_found(set_up: Holdfast, full_disk: None) -> None:
+def test_full_database_disk_is_reported(set_up: Holdfast, full_disk: None) -> None:
     checks = examine(set_up)
     assert "disk is full" in checks["writes"]["detail"]
     assert "No space left on device" in checks["writes"]["detail"]
     assert checks["database"]["ok"], "reads work"
-    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks.keys() >= DATABASE_CHECKS
 
 
-def test_a_right_that_a_group_of_workers_has_lost_is_named(set_up: Holdfast, database_url: str) -> None:
+def test_privilege_missing_from_a_worker_role_is_reported(set_up: Holdfast, database_url: str) -> None:
     assert examine(set_up)["rights"]["ok"]
     with psycopg.connect(database_url, autocommit=True) as owner:
         role = role_name("escrow")
@@ -191,10 +191,8 @@ def test_a_right_that_a_group_of_workers_has_lost_is_named(set_up: Holdfast, dat
     assert examine(set_up)["rights"]["ok"]
 
 
-def test_a_database_of_postgresql_14_in_which_everybody_may_create_is_named(
-    set_up: Holdfast, database_url: str
-) -> None:
-    """An update of the server keeps that right, and what anybody creates there could be taken for ours."""
+def test_public_create_privilege_on_the_schema_is_reported(set_up: Holdfast, database_url: str) -> None:
+    """PostgreSQL 14 grants it and upgrades keep it. Anyone could create objects that pass for Holdfast's."""
     with psycopg.connect(database_url, autocommit=True) as owner:
         owner.execute(f"GRANT CREATE ON SCHEMA {read_schema()} TO PUBLIC")
         found = examine(set_up)["rights"]
@@ -204,17 +202,17 @@ def test_a_database_of_postgresql_14_in_which_everybody_may_create_is_named(
 
 
 @pytest.mark.release
-def test_commits_that_wait_for_a_dead_standby_are_found(set_up: Holdfast, test_servers: Any) -> None:
+def test_commits_waiting_for_a_dead_standby_are_reported(set_up: Holdfast, test_servers: Any) -> None:
     with dead_synchronous_standby(test_servers.database_server_url):
         checks = examine(set_up)
     assert "synchronous_standby_names = 'nobody'" in checks["writes"]["detail"]
     assert "standby" in checks["writes"]["remedy"]
     assert "Under Patroni, turn off synchronous_mode_strict" in checks["writes"]["remedy"]
     assert checks["database"]["ok"]
-    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks.keys() >= DATABASE_CHECKS
 
 
-def test_a_database_that_does_not_answer_hides_nothing_else(
+def test_unresponsive_database_does_not_prevent_the_other_checks(
     set_up: Holdfast, database_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     link = FrozenLink(database_url)
@@ -230,13 +228,13 @@ def test_a_database_that_does_not_answer_hides_nothing_else(
 
 
 @pytest.mark.release
-def test_a_locked_table_concerns_only_the_check_that_reads_it(set_up: Holdfast, database_url: str) -> None:
+def test_locked_table_fails_only_the_check_that_reads_it(set_up: Holdfast, database_url: str) -> None:
     with psycopg.connect(database_url) as connection:
         connection.execute("LOCK TABLE recorded_messages")
         checks = examine(set_up)
     assert not checks["quarantine"]["ok"]
     assert "took too long" in checks["quarantine"]["detail"]
-    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks.keys() >= DATABASE_CHECKS
     assert checks["writes"]["ok"]
 
 
@@ -244,31 +242,31 @@ def test_a_locked_table_concerns_only_the_check_that_reads_it(set_up: Holdfast, 
 @pytest.mark.parametrize(
     ("alarm", "kind"), [(memory_alarm, "memory"), (disk_alarm, "disk")], ids=["memory", "disk"]
 )
-def test_an_alarm_of_the_broker_is_found(
+def test_broker_alarm_is_reported(
     set_up: Holdfast,
-    seen_through: PrivateRabbitMQ,
+    monitored_broker: PrivateRabbitMQ,
     alarm: Callable[[PrivateRabbitMQ], AbstractContextManager[None]],
     kind: str,
 ) -> None:
-    with alarm(seen_through):
+    with alarm(monitored_broker):
         checks = examine(set_up)
     found = checks["broker alarms"]
     assert not found["ok"]
     assert kind in found["detail"]
     assert f"short of {kind}" in found["remedy"]
     assert checks["broker"]["ok"], "consumers go on"
-    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks.keys() >= DATABASE_CHECKS
 
 
 @pytest.mark.release
-def test_a_broker_that_accepts_and_does_not_answer_is_found(
-    set_up: Holdfast, seen_through: PrivateRabbitMQ
+def test_broker_that_accepts_connections_but_hangs_is_reported(
+    set_up: Holdfast, monitored_broker: PrivateRabbitMQ
 ) -> None:
-    with stopped_broker(seen_through):
+    with stopped_broker(monitored_broker):
         checks = examine(set_up)
     assert "accepts connections and does not answer" in checks["broker"]["detail"]
     assert "machine" in checks["broker"]["remedy"]
-    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks.keys() >= DATABASE_CHECKS
     assert checks["writes"]["ok"]
 
 
@@ -305,7 +303,7 @@ def test_missing_virtual_host_is_reported_with_the_brokers_message(
     assert "-not-there" in found["detail"]
 
 
-def test_a_shop_that_does_not_read_is_named_and_the_relay_is_not_blamed(
+def test_unconsumed_shop_queue_is_blamed_on_the_shop_not_the_relay(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     shop = fresh("slow")
@@ -314,7 +312,7 @@ def test_a_shop_that_does_not_read_is_named_and_the_relay_is_not_blamed(
         open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
         open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
     with engine.begin() as connection:
-        # As a relay leaves it that has tried for hours: due again within a minute.
+        # A row that a relay has retried for hours, and that is due again within a minute.
         connection.execute(
             text(
                 "INSERT INTO outbox (shop_id, type, event_ids, created_at, next_attempt_at, attempts)"
@@ -336,7 +334,7 @@ def test_a_shop_that_does_not_read_is_named_and_the_relay_is_not_blamed(
     assert "no relay has tried it" not in checks["progress"]["detail"]
 
 
-def test_a_few_waiting_messages_are_shown_even_if_a_consumer_holds_them(
+def test_small_shop_backlog_is_shown_including_unacknowledged_messages(
     set_up: Holdfast, broker_url: str, test_servers: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def detail() -> str:
@@ -360,10 +358,10 @@ def test_a_few_waiting_messages_are_shown_even_if_a_consumer_holds_them(
         assert "not counted" not in detail()
 
 
-def test_a_queue_that_may_not_be_looked_at_is_neither_missing_nor_fine(
+def test_denied_queue_access_is_reported_with_a_remedy(
     set_up: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """RabbitMQ 4.3 asks for a right even of who only looks; older ones never refuse that."""
+    """RabbitMQ 4.3 requires a permission even for a passive declare; older versions never refuse one."""
     shop = fresh("shop")
     assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
     declare = BlockingChannel.queue_declare
@@ -381,7 +379,7 @@ def test_a_queue_that_may_not_be_looked_at_is_neither_missing_nor_fine(
         assert "definitions --passwords-file" in checks[line]["remedy"], "or the import removes all passwords"
 
 
-def test_outbox_rows_that_nobody_tries_are_the_relays(
+def test_unattempted_outbox_rows_are_blamed_on_the_relay(
     set_up: Holdfast, harness: Harness, engine: Engine
 ) -> None:
     shop = harness.a_shop()
@@ -403,7 +401,7 @@ def test_outbox_rows_that_nobody_tries_are_the_relays(
     assert "a relay is running" in checks["progress"]["remedy"]
 
 
-def test_a_missing_setting_is_an_error_for_a_login_that_is_no_operators(
+def test_missing_setting_is_an_error_except_for_an_operators_login(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")

@@ -1,4 +1,4 @@
-"""`holdfast doctor` reports what keeps sellers from using passkeys, and each remedy ends its report."""
+"""`holdfast doctor` reports what keeps sellers from using passkeys, until its remedy is followed."""
 
 from urllib.parse import urlsplit
 
@@ -21,7 +21,7 @@ HOST = urlsplit(ORIGIN).hostname
 
 @pytest.fixture
 def shop(set_up, harness):
-    """A shop with the term, the page and one passkey."""
+    """A shop that requires passkeys, with the seller page enabled and one passkey registered."""
     shop = HandlerShop(harness)
     enable_page(set_up, shop)
     execute(harness, UpdateShop(shop=shop.id, require_passkey=True))
@@ -53,14 +53,14 @@ def examine(harness, url, role="operator"):
         return next(iter(merge_by_name(check_passkeys(connection, load_settings(sellers_url=url)))), None)
 
 
-def test_an_installation_without_passkeys_gets_no_line(set_up, harness):
+def test_passkey_check_is_omitted_if_no_shop_uses_passkeys(set_up, harness):
     HandlerShop(harness).enrol("s-1")
     assert examine(harness, None) is None
     assert examine(harness, "http://127.0.0.1:8490") is None
     assert examine(harness, ORIGIN, role="viewer") is None
 
 
-def test_a_new_host_name_strands_a_passkey_until_it_is_reset(set_up, harness, shop, monkeypatch):
+def test_passkey_of_an_old_host_name_is_reported_until_reset(set_up, harness, shop, monkeypatch):
     moved = f"https://new.{HOST}"
     monkeypatch.setenv("HOLDFAST_SELLERS_URL", moved)
     [found] = merge_by_name(finding for finding in check_database() if finding.name == "passkeys")
@@ -73,7 +73,7 @@ def test_a_new_host_name_strands_a_passkey_until_it_is_reset(set_up, harness, sh
     assert examine(harness, moved).level == "ok"
 
 
-def test_the_page_needs_a_host_name(harness, shop):
+def test_passkeys_need_a_host_name_in_the_seller_page_url(harness, shop):
     for url in ("http://127.0.0.1:8490", "http://[::1]"):
         found = examine(harness, url)
         assert found.level == "error"
@@ -84,7 +84,7 @@ def test_the_page_needs_a_host_name(harness, shop):
     assert (found.level, found.detail) == ("warning", "not checked: HOLDFAST_SELLERS_URL is not set")
 
 
-def test_the_term_and_stored_passkeys_need_the_page(set_up, harness, shop):
+def test_disabled_seller_page_is_reported_if_passkeys_are_in_use(set_up, harness, shop):
     set_up("shop", "page", "disable", shop.id)
     found = examine(harness, ORIGIN)
     assert found.level == "error"

@@ -52,7 +52,7 @@ def warning():
     return "".join(finding.detail for finding in found)
 
 
-def test_a_shop_is_named_before_its_first_order_in_pounds(operate, open_shop):
+def test_shop_with_long_references_is_reported_before_its_first_gbp_order(operate, open_shop):
     new = open_shop("NEW")
     short = open_shop("Q")
     euros = open_shop("EU", "EUR")

@@ -93,7 +93,8 @@ def test_no_order_of_commits_skips_or_repeats_an_event(engine, poller, commits):
     assert sorted(poller.received) == sorted(written)
 
 
-def test_an_empty_feed_has_a_cursor_and_events_older_than_transaction_ids_come_first(poller):
+def test_empty_feed_has_a_cursor_and_legacy_events_come_first(poller):
+    """Legacy events were stored before events had transaction ids."""
     assert poller.poll() == []
     assert poller.cursor
     new = poller.commit()
@@ -165,7 +166,7 @@ def test_an_edited_cursor_is_refused(poller, at, after):
         poller.poll()
 
 
-def test_a_page_reads_only_its_own_rows(engine, poller):
+def test_feed_page_reads_few_blocks_of_a_large_table(engine, poller):
     poller.change("""
         INSERT INTO events (event_id, shop_id, type, occurred_at, data, xact)
         SELECT gen_random_uuid(), CASE WHEN n % 2 = 0 THEN :shop ELSE 'other' END,

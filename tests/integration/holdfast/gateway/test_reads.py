@@ -64,7 +64,7 @@ def shop(harness):
     return Shop(harness, fee_bps=100)
 
 
-def test_the_responses_know_every_state():
+def test_response_schemas_include_every_state():
     assert set(get_args(resources.OrderState)) == set(OrderState) - {OrderState.RECEIVED}
     assert set(get_args(resources.RefundState)) == set(REFUND_STATES)
     assert set(get_args(resources.DisputeState)) == set(DisputeState)
@@ -72,7 +72,7 @@ def test_the_responses_know_every_state():
 
 
 @pytest.mark.parametrize("scanned", [2, 5_000])
-def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monkeypatch, scanned):
+def test_order_list_pages_have_each_order_once_latest_first(harness, shop, monkeypatch, scanned):
     monkeypatch.setattr("workers.query.listing.lists.MAX_SCANNED", scanned)
     Shop(harness).order()
     released = harness.released_order(shop.id)["order_id"]
@@ -94,7 +94,7 @@ def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monk
     assert shop.ids("orders", to=at) == listed[1:]
 
 
-def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
+def test_state_filter_lists_each_order_under_its_own_state(harness, shop):
     states = ("held", "refunded", "cancelled")
     orders = {state: shop.order() for state in states} | {"released": harness.released_order(shop.id)}
     orders["partly_released"] = partly = shop.order(splits={"s-1": 100, "s-2": 200})
@@ -151,7 +151,7 @@ class ShopWithCards(Shop, CardShop):
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_an_order_has_what_its_provider_refunded_and_what_was_charged_back(harness, is_released):
+def test_order_details_show_provider_refunds_and_chargebacks(harness, is_released):
     shop = ShopWithCards(harness, fee_bps=1_000)
     order = shop.order(10_000)
 
@@ -169,7 +169,7 @@ def test_an_order_has_what_its_provider_refunded_and_what_was_charged_back(harne
     assert after("chargeback_reversal", 7_000) == (3_000, 0)
 
 
-def test_a_recalled_transfer_is_charged_back_and_a_declared_refund_is_not(harness, shop):
+def test_recalled_transfer_counts_as_a_chargeback_but_a_refund_does_not(harness, shop):
     execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
     recalled = shop.sell(a=6_000)
     refunded = shop.sell(b=6_000)
@@ -284,7 +284,7 @@ def test_no_read_shows_a_silent_freeze(harness, shop):
     assert read_all() == before
 
 
-def test_the_shop_reads_its_terms_and_what_it_can_be_paid(harness, shop):
+def test_shop_resource_shows_its_terms_and_payable_balance(harness, shop):
     assert shop.get("shop")["balances"] == []
     harness.released_order(shop.id)
     harness.execute("INSERT INTO needed_deposits VALUES (:shop, 'EUR', 450)", shop=shop.id)
@@ -308,7 +308,7 @@ def test_the_shop_reads_every_term_that_operators_can_set(harness, shop):
     assert terms.keys() >= set(Terms.__slots__)
 
 
-def test_the_shop_reads_the_passkey_term_and_since_when_a_seller_has_one(harness, shop):
+def test_api_shows_the_passkey_requirement_and_a_sellers_registration_time(harness, shop):
     shop.enrol("s-1")
     assert shop.get("shop")["terms"]["require_passkey"] is False
     execute(harness, AddShop(shop=shop.id, require_passkey=True))

@@ -61,7 +61,7 @@ def wait_for_log(child, *events):
     wait_until(lambda: any(event in child.log.read_text() for event in events), log=child.log.read_text)
 
 
-def test_each_waits_for_its_servers_logs_each_cause_and_drains(
+def test_every_process_waits_for_its_servers_logs_why_and_stops_cleanly(
     start, database_url, broker_url, ports, tmp_path
 ):
     with (
@@ -94,7 +94,7 @@ def test_each_waits_for_its_servers_logs_each_cause_and_drains(
             assert log.count("database_awaited") <= 1, log
 
 
-def test_each_exits_with_2_if_its_health_port_is_taken(start):
+def test_every_process_exits_2_if_its_health_port_is_taken(start):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         for child in [start(name, METRICS_PORT=taken.getsockname()[1]) for name in PROCESSES]:
             assert child.wait(TIMEOUT_SECONDS) == 2, child.log.read_text()

@@ -1,4 +1,4 @@
-"""`make up` and `make down` as a whole, on servers that the caller named."""
+"""`make up` and `make down` end to end, on servers that the caller provides."""
 
 import base64
 import json
@@ -72,7 +72,7 @@ def test_all_processes_are_ready_when_up_returns(running: Running) -> None:
     }
 
 
-def test_sourced_env_file_is_all_that_the_command_needs(running: Running) -> None:
+def test_sourcing_the_env_file_is_enough_to_run_commands(running: Running) -> None:
     script = f". {shlex.quote(str(running.installation.env_file))} && holdfast bank key list sim --json"
     listed = subprocess.run(
         ["bash", "-c", script],
@@ -109,20 +109,20 @@ def test_day_length_of_the_caller_is_stored_in_the_database(
     assert stored == (2,)
 
 
-def test_another_length_of_a_day_is_refused_before_anything_is_declared(
+def test_different_day_length_is_refused_before_any_queue_is_declared(
     running: Running, tmp_path: Path, broker_url: str
 ) -> None:
     other = Installation(tmp_path, caller=running.caller | {"HOLDFAST_PROTECTION_DAY_SECONDS": "70000"})
     with pytest.raises(LocalServiceError, match="70000"):
         other.up()
-    with channel(broker_url) as looking, pytest.raises(pika.exceptions.ChannelClosedByBroker):
-        looking.exchange_declare("holdfast.delay.210000000", passive=True)
+    with channel(broker_url) as open_channel, pytest.raises(pika.exceptions.ChannelClosedByBroker):
+        open_channel.exchange_declare("holdfast.delay.210000000", passive=True)
 
 
 def test_stock_procfile_runs_under_honcho_without_a_bank_profile(running: Running, tmp_path: Path) -> None:
     environment = running.installation.environment() | {"HOLDFAST_ENV_DIR": str(tmp_path)}
-    ready = [tmp_path / name for name, process in PROCESSES.items() if not process.optional]
-    for file in ready:
+    ready_files = [tmp_path / name for name, process in PROCESSES.items() if not process.optional]
+    for file in ready_files:
         file.with_suffix(".env").write_text(f"HOLDFAST_READY_FILE={file}\n")
     (tmp_path / "bank.env").touch()
     shutil.copy(CHECKOUT / "Procfile", tmp_path)
@@ -131,7 +131,9 @@ def test_stock_procfile_runs_under_honcho_without_a_bank_profile(running: Runnin
         honcho = subprocess.Popen(["honcho", "start"], cwd=tmp_path, env=environment, stdout=output)
     try:
         deadline = time.monotonic() + START_SECONDS
-        while not (all(file.exists() for file in ready) and "bank is not configured" in log.read_text()):
+        while not (
+            all(file.exists() for file in ready_files) and "bank is not configured" in log.read_text()
+        ):
             assert honcho.poll() is None, log.read_text()
             assert time.monotonic() < deadline, log.read_text()
             time.sleep(0.1)
@@ -141,8 +143,8 @@ def test_stock_procfile_runs_under_honcho_without_a_bank_profile(running: Runnin
         honcho.wait()
 
 
-def test_up_that_can_not_succeed_says_why_and_leaves_nothing_running(tmp_path: Path) -> None:
-    """The database's port answers nobody."""
+def test_failed_up_reports_why_and_leaves_nothing_running(tmp_path: Path) -> None:
+    """Nothing listens on the database's port."""
     caller = {
         "PATH": os.environ["PATH"],
         "HOLDFAST_BROKER_URL": "amqp://127.0.0.1:1/",

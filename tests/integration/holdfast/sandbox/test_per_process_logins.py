@@ -48,7 +48,7 @@ def _variables(installation: Installation, name: str) -> dict[str, str]:
     return dict(entry.split("=", 1) for entry in entries if "=" in entry)
 
 
-def _users_who_came(installation: Installation) -> set[str]:
+def _authenticated_broker_users(installation: Installation) -> set[str]:
     log = "".join(path.read_text() for path in (installation.folder / "rabbitmq" / "log").glob("*.log"))
     return set(re.findall(r"user '([^']+)' authenticated and granted access", log))
 
@@ -72,18 +72,18 @@ def test_each_process_has_a_database_login_of_its_own(installation: Installation
 
 
 def test_each_process_has_a_broker_user_of_its_own(installation: Installation) -> None:
-    # The owner has only looked whether the server is up.
+    # The owner has only checked that the server is up.
     expected = {
         *(f"holdfast-{name}" for name in (*WORKERS, "operator", "api", "sellers", "webhooks")),
         "holdfast",
     }
     # RabbitMQ writes its log a moment later.
     deadline = time.monotonic() + _TIMEOUT_SECONDS
-    while not (seen := _users_who_came(installation)) >= expected:
+    while not (seen := _authenticated_broker_users(installation)) >= expected:
         assert time.monotonic() < deadline, seen
         time.sleep(0.05)
     assert seen == expected
-    # The bank connects when it has something to say.
+    # The bank connects only when it has an event to publish.
     assert urlsplit(_variables(installation, "bank")["HOLDFAST_BROKER_URL"]).username == "bank.sim"
 
 
@@ -109,7 +109,7 @@ def test_console_has_no_database_login_broker_user_or_key(installation: Installa
     assert not variables.keys() & {"HOLDFAST_BROKER_URL", "HOLDFAST_PASSWORD_PEPPERS"}
 
 
-def test_the_api_takes_an_order_with_its_own_logins_and_without_the_encryption_key(installation):
+def test_api_accepts_an_order_with_its_own_logins_and_no_encryption_key(installation):
     variables = _variables(installation, "api")
     assert not variables["HOLDFAST_ENCRYPTION_KEY"]
     assert not variables.keys() & {"HOLDFAST_BANK_URL", "HOLDFAST_PASSWORD_PEPPERS"}
@@ -173,7 +173,7 @@ def test_the_simulated_buyer_needs_a_key_and_a_valid_body(market):
         problem(post("/v1/sandbox/pay", content=body, headers={"Content-Type": "application/json"}), 400)
 
 
-def test_only_the_seller_page_has_its_key_and_a_link_leads_to_it(installation):
+def test_only_the_seller_page_has_its_key_and_links_open_it(installation):
     variables = _variables(installation, "sellers")
     assert not variables["HOLDFAST_ENCRYPTION_KEY"]
     users = [urlsplit(variables[f"HOLDFAST_{name}_URL"]).username for name in ("DATABASE", "BROKER")]
@@ -195,7 +195,7 @@ def test_only_the_seller_page_has_its_key_and_a_link_leads_to_it(installation):
     assert f"SHOP_API_URL={installation.api_url}" in installation.env_file.read_text()
 
 
-def test_passwords_are_for_the_owners_eyes_only(installation: Installation) -> None:
+def test_password_files_are_readable_only_by_their_owner(installation: Installation) -> None:
     folder = installation.folder
     files = [folder / "env", folder / "owner-env", folder / "run" / "plan.json", *folder.glob("secrets/*")]
     assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
@@ -204,7 +204,7 @@ def test_passwords_are_for_the_owners_eyes_only(installation: Installation) -> N
 
 def test_the_operator_runs_commands_and_only_the_owner_migrates(installation: Installation) -> None:
     assert json.loads(installation.run_command("doctor", "--json"))["ok"]
-    # Nothing is to be done, so there is nothing to refuse.
+    # No migration is pending, so the operator's `migrate` succeeds.
     assert json.loads(installation.run_command("migrate", "--json"))["roles_granted"] is False
     with pytest.raises(LocalServiceError, match="belong to another database user"):
         installation.run_command("database", "roles")

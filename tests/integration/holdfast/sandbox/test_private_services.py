@@ -1,4 +1,4 @@
-"""The private servers: loopback only, durable settings, each test's share apart from the others'."""
+"""The private servers listen only on loopback, are durable, and isolate each test's data."""
 
 import os
 import pwd
@@ -87,8 +87,10 @@ def test_committed_rows_survive_a_killed_server(private_postgres: PrivatePostgre
         assert connection.execute("SELECT one FROM kept").fetchone() == (1,)
 
 
-def test_server_runs_in_a_closed_folder_whose_permissions_stay(private_postgres: PrivatePostgres) -> None:
-    """As root PostgreSQL is another user, who could not pass through a checkout under /root."""
+def test_server_runs_in_a_private_folder_without_changing_its_permissions(
+    private_postgres: PrivatePostgres,
+) -> None:
+    """When root starts it, PostgreSQL runs as another user, who cannot traverse a checkout under /root."""
     before = private_postgres.folder.parent.stat()
     private_postgres.start()
     private_postgres.wait_until_ready()
@@ -98,8 +100,8 @@ def test_server_runs_in_a_closed_folder_whose_permissions_stay(private_postgres:
     assert owner == (pwd.getpwnam("postgres").pw_uid if os.geteuid() == 0 else os.geteuid())
 
 
-def test_servers_start_under_any_letters_and_a_path_longer_than_a_sockets(tmp_path: Path) -> None:
-    """RabbitMQ 3.10 ended in a folder such as `дом` until it was told to read names as UTF-8."""
+def test_servers_start_in_a_non_ascii_path_too_long_for_sockets(tmp_path: Path) -> None:
+    """RabbitMQ 3.10 crashes in a folder such as `дом` unless it is configured to read file names as UTF-8."""
     services = services_in(tmp_path / "дом" / "家" / ("long-" * 40))
     try:
         start_services(services, patience_s=280)
@@ -128,7 +130,7 @@ def test_broker_stops_on_a_full_disk_and_recovers_with_free_space(
     assert broker is not None
     runs: dict[str, bool] = {}
 
-    def hear(event: str) -> None:
+    def on_event(event: str) -> None:
         runs[event] = broker.is_running
         disk.free = 1 << 30
         if event != "disk_full":
@@ -137,7 +139,7 @@ def test_broker_stops_on_a_full_disk_and_recovers_with_free_space(
     monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
     try:
         start_services(services)
-        guard_servers(tmp_path, done, hear)
+        guard_servers(tmp_path, done, on_event)
     finally:
         services.discard()
     assert runs == {"disk_full": False, "servers_started_again": True}

@@ -1,4 +1,4 @@
-"""The page's figures are those that the release books and that `report sellers` gives, under its own role."""
+"""The seller page's figures, read under its own role, equal the release's postings and `report sellers`."""
 
 from collections import Counter
 from datetime import UTC, datetime, timedelta
@@ -81,7 +81,7 @@ def by_order(items, amount):
     return {item["order_id"]: (*(item.get(name, 0) for name in PARTS), item[amount]) for item in items}
 
 
-def test_a_held_order_shows_its_price_its_refund_and_the_rest(harness, page_of):
+def test_held_order_shows_its_price_refund_fee_and_net_amount(harness, page_of):
     shop = HandlerShop(harness, currency="EUR", fee_bps=1_000)
     refund(shop, paid(shop, 100_00), 40_00)
     [hold] = page_of(shop.id)("holds")["items"]
@@ -89,7 +89,7 @@ def test_a_held_order_shows_its_price_its_refund_and_the_rest(harness, page_of):
     assert (hold["amount"], hold["fee"]) == (60_00, 6_00)
 
 
-def test_the_seller_gets_what_the_page_announced(harness, page_of):
+def test_seller_is_credited_the_net_amount_shown_before_release(harness, page_of):
     shop = HandlerShop(harness, currency="EUR", fee_bps=1_000)
     postage = paid(shop, 108_00, fee=18_00)
     refunded = paid(shop, 100_00)
@@ -109,7 +109,7 @@ def test_the_seller_gets_what_the_page_announced(harness, page_of):
     assert by_order(read("statement", **ALL_TIME)["items"], "amount") == announced
 
 
-def test_a_card_providers_deductions_are_announced_as_the_statement_lists_them(harness, page_of):
+def test_card_deductions_shown_before_release_match_the_statement(harness, page_of):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000)
     shop.deposit(100_00)
     order = shop.order(100_00)
@@ -133,7 +133,7 @@ def test_a_card_providers_deductions_are_announced_as_the_statement_lists_them(h
         ("dispute lost", "lost_card_dispute"),
     ],
 )
-def test_an_unsettled_card_order_has_the_cause_of_its_freeze(harness, page_of, case, cause):
+def test_frozen_card_order_shows_the_cause_of_its_freeze(harness, page_of, case, cause):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000)
     shop.notify(shop.order(50_00), "c1", case, 50_00)
     shop.order(20_00)
@@ -159,7 +159,7 @@ def test_a_disputed_order_is_frozen_while_it_awaits_its_transfer(harness, page_o
     assert hold["frozen_for"] == ["dispute"]
 
 
-def test_the_page_knows_whether_a_release_adds_to_the_holdback(harness, page_of):
+def test_overview_shows_whether_a_release_would_add_to_the_holdback(harness, page_of):
     market = Market(harness)
     market.hold("s-1", 100_00)
     read = page_of(market.shop)
@@ -177,7 +177,7 @@ def test_the_page_knows_whether_a_release_adds_to_the_holdback(harness, page_of)
     assert holds_back_more()
 
 
-def test_an_order_awaits_its_delivery_while_that_would_move_its_date(harness, page_of):
+def test_hold_shows_its_delivery_deadline_until_the_order_is_delivered(harness, page_of):
     shop = HandlerShop(harness, currency="EUR")
     start_periods_at_delivery(harness, shop.id)
     order = paid(shop, 500_00)
@@ -200,7 +200,7 @@ def test_an_order_awaits_its_delivery_while_that_would_move_its_date(harness, pa
     assert delivery() is None
 
 
-def test_a_period_that_began_without_a_delivery_awaits_none(harness, page_of):
+def test_hold_shows_no_delivery_deadline_once_its_protection_period_began(harness, page_of):
     shop = HandlerShop(harness, currency="EUR")
     start_periods_at_delivery(harness, shop.id)
     harness.pass_protection(shop.id, paid(shop, 500_00)["order_id"], but_for="2 days")
@@ -212,7 +212,7 @@ def deductions(read):
     return [(item["deduction"], item["order_id"], item["amount"]) for item in items if item["deduction"]]
 
 
-def test_a_deduction_has_its_kind_and_order_but_no_reason(harness, page_of):
+def test_deduction_shows_its_kind_and_order_but_not_the_operators_reason(harness, page_of):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000, refund_days=14)
     shop.deposit(100_00)
     orders = [shop.order(100_00) for _ in range(4)]
@@ -253,7 +253,7 @@ def test_a_refund_of_postage_and_a_reversed_repayment_have_their_kinds(harness, 
 
 
 @pytest.mark.parametrize("postings_a_part", [0, 2, 1_000])
-def test_the_totals_equal_the_sellers_report_in_any_parts(harness, page_of, monkeypatch, postings_a_part):
+def test_totals_equal_the_seller_report_for_any_chunk_size(harness, page_of, monkeypatch, postings_a_part):
     monkeypatch.setattr(sales, "_POSTINGS_A_PART", postings_a_part)
     market = Market(harness)
     zone = ZoneInfo("Asia/Shanghai")

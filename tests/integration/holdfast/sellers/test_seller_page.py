@@ -1,4 +1,4 @@
-"""What the page's server shows and refuses, with a login that has only its role."""
+"""What the seller page's server shows and refuses, with a database login that has only the page's role."""
 
 import csv
 import json
@@ -61,7 +61,7 @@ def all_pages(read_page):
     return items
 
 
-def test_every_response_has_the_security_headers_and_the_document_has_no_form(ada):
+def test_responses_have_security_headers_and_the_static_page_has_no_form(ada):
     for path in ("/", "/static/main.js", "/api/overview", "/api/holds", "/nowhere"):
         response = ada.get(path)
         assert {name: response.headers[name] for name in SITE.headers} == SITE.headers
@@ -74,7 +74,7 @@ def test_every_response_has_the_security_headers_and_the_document_has_no_form(ad
     assert ada.get("/", headers={"Host": "other.example.com"}).status_code == 421
 
 
-def test_only_the_token_of_a_live_link_opens_anything(market, url):
+def test_only_the_token_of_an_unexpired_link_is_accepted(market, url):
     live = market.link("ada")
     expired = market.link("ada")
     market.harness.execute(
@@ -125,12 +125,12 @@ def test_a_link_shows_nothing_of_another_seller_or_shop(market, ada, url):
         {"shop_id": "other"},
     ],
 )
-def test_a_request_that_the_page_never_makes_is_refused_before_it_is_signed(ada, changes):
+def test_request_with_unexpected_fields_is_refused_before_signing(ada, changes):
     body = {"type": "withdrawal.requested", "id": ID, "data": WITHDRAWAL} | changes
     assert ada.post("/api/requests", json=body).status_code == 400
 
 
-def test_a_request_is_about_the_seller_of_the_link():
+def test_request_gets_its_seller_id_from_the_link():
     event = read_request(
         json.dumps({"type": "withdrawal.requested", "id": ID, "data": WITHDRAWAL}).encode(), "ada"
     )
@@ -196,7 +196,7 @@ def test_a_hold_that_an_outage_delays_shows_its_new_date(market, ada):
     assert abs(datetime.fromisoformat(hold["delayed_until"]) - until) < timedelta(seconds=1)
 
 
-def test_a_payout_is_explained_by_the_movements_since_the_last_one_that_was_paid(market, ada, monkeypatch):
+def test_payout_lists_the_movements_since_the_previous_paid_payout(market, ada, monkeypatch):
     monkeypatch.setattr(views, "PAGE_SIZE", 2)
     market.sell("ada", 10_000, "o-1")
     first = market.withdraw("ada", 9_000)
@@ -226,7 +226,7 @@ def test_a_payout_is_explained_by_the_movements_since_the_last_one_that_was_paid
     ]
 
 
-def test_the_statement_equals_its_csv_and_order_ids_stay_text(market, ada, monkeypatch):
+def test_statement_equals_its_csv_and_formulas_are_escaped(market, ada, monkeypatch):
     market.sell("ada", 10_000, "=1+1")
     market.withdraw("ada", 2_550)
     statement = read(ada, "statement", **ALL_TIME)
@@ -299,7 +299,7 @@ def test_a_holdback_shows_the_rule_that_applies_and_when_it_ends(market, ada):
     assert datetime.fromisoformat(holdback["ends_at"]) - datetime.fromisoformat(sale["at"]) == timedelta(30)
 
 
-def test_the_account_last_paid_in_a_currency_is_offered(market, ada):
+def test_last_paid_account_is_preselected_for_each_currency(market, ada):
     market.sell("ada", 10_000)
     market.sell("ada", 10_000, currency="USD")
     market.withdraw("ada", 100)
@@ -315,7 +315,7 @@ def notices(client):
     return [(notice["cause"], notice["step"]) for notice in read(client, "notices")["items"]]
 
 
-def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again(market, ada):
+def test_unpaid_payout_has_a_notice_until_the_seller_withdraws_again(market, ada):
     market.sell("ada", 10_000)
     market.withdraw("ada", 100)
     assert notices(ada) == []
@@ -334,7 +334,7 @@ def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again
     assert notices(ada) == [("payout_rejected", "payout"), ("account_closed", "add_account")]
 
 
-def test_a_waiting_request_has_a_notice_in_place_of_the_step_that_it_takes(market, ada):
+def test_pending_request_replaces_the_notice_that_asked_for_it(market, ada):
     harness = market.harness
     harness.send_seller_requests(market.platform.removes_destination("ada", "d-1"))
     assert notices(ada) == [("no_account", "add_account")]
@@ -346,7 +346,7 @@ def test_a_waiting_request_has_a_notice_in_place_of_the_step_that_it_takes(marke
     assert notices(ada) == []
 
 
-def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
+def test_password_reset_has_a_notice_at_each_stage(market, ada):
     harness = market.harness
     harness.execute("UPDATE sellers SET locked_by_failures = true WHERE shop_id = :shop", shop=market.shop)
     locked = ("locked_for_good", "forgot")
@@ -366,7 +366,7 @@ def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
     assert notices(ada) == []
 
 
-def test_stops_and_balances_that_allow_no_payout_have_notices(market, ada):
+def test_freeze_pause_minimum_holdback_and_debt_each_have_a_notice(market, ada):
     harness = market.harness
     market.sell("ada", 10_000)
     execute(harness, FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.REVIEW))
@@ -402,7 +402,7 @@ def test_a_schedule_has_a_date_only_if_it_can_run(market, ada):
     assert after("withdrawal_terms SET minimum_minor = 1000") == ("limited", ["schedule_limited"])
 
 
-def test_nothing_reveals_a_silent_freeze_or_a_reason_in_words(market, ada):
+def test_page_reveals_neither_a_silent_freeze_nor_a_fraud_rejection_code(market, ada):
     market.sell("ada", 10_000)
     market.hold("ada", 2_000)
     market.limit("ada", 1_000)
