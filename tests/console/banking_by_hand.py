@@ -1,8 +1,9 @@
 """
-Two operators bank by hand in Chromium, from the first statement to the first file after a restore.
+Two operators exchange bank files manually in Chromium, from the first statement to the first payment file
+after a restore.
 
-A `site` is the installation with its shop. It has `shop_id`, `sell`, `withdraw`, `wait_for_event`,
-`count` and `check_books`. The sellers `s-1` and `s-2` are enrolled, with the accounts below.
+A `site` is the installation with its shop. It has `shop_id`, `sell`, `withdraw`, `wait_for_event`, `count`
+and `check_books`. The sellers `s-1` and `s-2` are enrolled, with the accounts below.
 """
 
 import re
@@ -34,7 +35,10 @@ def submit(tab, button):
 
 
 class Operators:
-    """Ada proposes and takes, and Ben approves and signs. Each has a `login`, a `password` and a `url`."""
+    """
+    Ada proposes and downloads payment files; Ben approves and signs. Each has a `login`, `password` and
+    `url`.
+    """
 
     def __init__(self, open_tab, ada, ben, *, inspects=False):
         self.ada = log_in(open_tab(ada.url), ada)
@@ -42,7 +46,7 @@ class Operators:
         self._passwords = {self.ada: ada.password, self.ben: ben.password}
         self._inspects = inspects
 
-    def look(self, tab, name):
+    def check_screen(self, tab, name):
         if self._inspects:
             inspect(tab, f"by-hand-{name}")
 
@@ -122,7 +126,7 @@ class Operators:
         self.ada.get_by_role("button", name="Take the payments").click()
         expect(self.ada.get_by_role("heading", name="Your payment files")).to_be_visible()
         self.wait_for_text("/bank/taken", re.compile("^Download$"))
-        self.look(self.ada, "taken")
+        self.check_screen(self.ada, "taken")
         with self.ada.expect_download() as download:
             self.ada.get_by_role("button", name="Download").click()
         content = download.value.path().read_bytes()
@@ -136,7 +140,7 @@ class Operators:
         expect(self.ben.get_by_role("alert")).to_have_count(0)
         self.ben.get_by_role("button", name="Show payees and accounts").click()
         expect(self.ben.get_by_role("cell", name=account)).to_have_count(1)
-        self.look(self.ben, "payees")
+        self.check_screen(self.ben, "payees")
 
     def pay(self, portal, account):
         """Carry a file with one payment to the bank; return its id."""
@@ -159,10 +163,10 @@ def fund_orders_with_an_export(site, operators, portal):
     expect(operators.ada.locator("#approve")).to_have_count(0)
     assert "your own" in operators.approve_own_proposal().text()
     expect(operators.ben.get_by_text("200.00 EUR in 2 entries")).to_be_visible()
-    operators.look(operators.ben, "proposal")
+    operators.check_screen(operators.ben, "proposal")
     entries = operators.show_entries()
     expect(entries.get_by_text(first_reference).first).to_be_visible()
-    operators.look(entries, "entries")
+    operators.check_screen(entries, "entries")
     assert site.count("connector.received_files") == 0
     assert site.count("payments WHERE funded_at IS NOT NULL") == 0
 
@@ -172,7 +176,7 @@ def fund_orders_with_an_export(site, operators, portal):
 
     operators.send_export(export)
     expect(operators.ada.get_by_text("was added before, and is not booked again")).to_be_visible()
-    operators.look(operators.ada, "added-again")
+    operators.check_screen(operators.ada, "added-again")
     assert site.count("connector.lines") == 2
 
 
@@ -181,7 +185,7 @@ def pay_only_the_seller_who_is_not_frozen(site, operators, portal):
     paid_id = site.withdraw("s-1", 4_000)
     frozen_id = site.withdraw("s-2", 10_000)
     operators.wait_for_payments("2 payments, in all 140.00 EUR")
-    operators.look(operators.ada, "to-do")
+    operators.check_screen(operators.ada, "to-do")
     operators.freeze(site.shop_id, "s-2")
     file = operators.pay(portal, FIRST_ACCOUNT)
     assert portal.paid() == [(FIRST_ACCOUNT, 4_000)]
@@ -205,7 +209,7 @@ def let_a_credit_and_a_payment_wait(site, operators, portal):
 
 
 def add_the_credit(site, operators, portal):
-    """They do so before the loss, and again during the restore."""
+    """The operators do this before the data loss, and again during the restore."""
     operators.add(portal.export())
     wait_until(
         lambda: site.count("payments WHERE funded_at IS NOT NULL") == 3,
@@ -229,6 +233,6 @@ def pay_only_what_is_new_after_the_restore(site, operators, portal, taken_id):
     site.wait_for_event("payout.settled", withdrawal_id=taken_id)
     site.wait_for_event("payout.settled", withdrawal_id=new_id)
     operators.wait_for_text("/bank", "No payment waits to be taken.")
-    operators.look(operators.ada, "bank-after-the-restore")
+    operators.check_screen(operators.ada, "bank-after-the-restore")
     assert portal.balance_minor() == 3_500
     site.check_books(operators, day)

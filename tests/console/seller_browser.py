@@ -73,7 +73,7 @@ class Authenticator:
 
 
 class Phone:
-    """A tab on the seller page, driven by the words of one catalogue."""
+    """A tab on the seller page, driven by the texts of one translation catalogue."""
 
     def __init__(self, open_tab, url, token, language="en", *, has_x25519=True, **options):
         self.language = language
@@ -97,22 +97,22 @@ class Phone:
     def sent(self):
         return [request.post_data_json for request in self.requests if request.method == "POST"]
 
-    def words(self, key):
+    def text_pattern(self, key):
         """Return a pattern for a catalogue's text, whatever is filled in."""
         parts = re.split(r"\{\w+\}", CATALOGUES[self.language][key])
         return re.compile(f"^{'.+'.join(map(re.escape, parts))}$")
 
     def sees(self, key):
-        expect(self.tab.locator("main").get_by_text(self.words(key)).first).to_be_visible()
+        expect(self.tab.locator("main").get_by_text(self.text_pattern(key)).first).to_be_visible()
 
     def control(self, key, role="button"):
-        return self.tab.get_by_role(role, name=self.words(key)).first
+        return self.tab.get_by_role(role, name=self.text_pattern(key)).first
 
     def follow(self, key):
         self.control(key, "link").click()
 
     def field(self, key):
-        return self.tab.get_by_label(self.words(key))
+        return self.tab.get_by_label(self.text_pattern(key))
 
     def enter_iban(self, holder, iban):
         """Fill in the first step of the account form, and continue."""
@@ -132,7 +132,7 @@ class Phone:
         """Go to a screen by its address, and wait until it has replaced the one before."""
         self.tab.evaluate("document.querySelector('main').dataset.old = ''")
         self.tab.evaluate("path => { location.hash = path }", path)
-        expect(self.tab.locator("main:not([data-old]) h1")).to_have_text(self.words(title))
+        expect(self.tab.locator("main:not([data-old]) h1")).to_have_text(self.text_pattern(title))
 
     def check(self, name):
         """Check the screen with axe-core, and that it fits the narrowest phones."""

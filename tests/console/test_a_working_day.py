@@ -220,7 +220,7 @@ def export_journal(tab):
 
 
 @pytest.mark.timeout(900)
-def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, open_tab):
+def test_two_operators_clear_every_to_do_kind_and_export_the_journal(office, open_tab):
     harness = office.harness
     shop = add_chores(office)
     platform = harness.platform("lantern")

@@ -28,7 +28,7 @@ def add(tab, name, content):
     tab.get_by_role("button", name="Add a statement").click()
 
 
-def test_statement_is_booked_after_the_second_operator_has_compared_and_approved_it(office, bank, open_tab):
+def test_statement_is_booked_after_a_second_operator_compares_and_approves_it(office, bank, open_tab):
     file = written(bank, PAYOUT, REFUSED_PAYOUT)
     entries = [
         iso.Entry("120.00", text=["ACME-100001"]),

@@ -1,4 +1,4 @@
-"""What waits for an operator reaches a person, through the exporter, Prometheus and Alertmanager."""
+"""Alerts reach their receivers through the exporter, Prometheus and Alertmanager."""
 
 import os
 import re

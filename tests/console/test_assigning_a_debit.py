@@ -6,7 +6,7 @@ from tests.console.browser import inspect, log_in
 from tests.integration.command_support.file_debits import add_debit_without_ids, add_submitted_file
 
 
-def test_suspense_shows_every_file_that_fits_and_two_operators_choose_one(open_tab, office):
+def test_two_operators_match_a_debit_to_one_of_several_payment_files(open_tab, office):
     harness = office.harness
     other, _ = add_submitted_file(harness, 12_345)
     file, payment = add_submitted_file(harness, 12_345)

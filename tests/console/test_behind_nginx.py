@@ -106,7 +106,7 @@ def test_a_form_from_another_port_of_the_same_host_is_refused(office, proxied, t
     assert f"Open the console at {proxied}" in response.text
 
 
-def test_the_login_limit_counts_each_client_whatever_its_port_and_its_own_header(office, proxied, tmp_path):
+def test_login_limit_is_per_client_address_and_ignores_forged_headers(office, proxied, tmp_path):
     with client_at("127.0.0.2", proxied, tmp_path) as forgetful:
         statuses = []
         for number in range(6):

@@ -1,4 +1,4 @@
-"""A frozen order's pages say so first, to its seller and to operators."""
+"""A frozen order's pages show the freeze first, both to its seller and to operators."""
 
 import re
 
@@ -40,12 +40,12 @@ def url(database_url, broker_url):
 
 @pytest.mark.parametrize("language", CATALOGUES)
 def test_a_frozen_order_shows_its_reason_instead_of_a_date(open_tab, url, shop, language):
-    words = CATALOGUES[language]
+    catalogue = CATALOGUES[language]
     phone = Phone(open_tab, url, add_link(shop.harness, shop.id, "s-1", locale=language), language)
     phone.sees("hold.card_from")
     for order_id, reason in REASONS.items():
         state = phone.tab.get_by_role("listitem").filter(has_text=order_id).locator(".what .detail > span")
-        expect(state.first).to_have_text(words["hold.frozen"] + words[reason])
+        expect(state.first).to_have_text(catalogue["hold.frozen"] + catalogue[reason])
     phone.check("33-frozen-orders")
 
 

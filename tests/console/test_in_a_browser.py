@@ -21,7 +21,7 @@ def test_a_wrong_password_is_explained(open_tab, office):
     inspect(tab, "login")
 
 
-def test_an_order_is_found_and_says_where_its_money_is(ada):
+def test_search_finds_an_order_and_shows_where_its_money_is(ada):
     search(ada, "lantern-1001")
     expect(ada.get_by_text("frozen because a dispute is open.")).to_be_visible()
 
@@ -34,7 +34,7 @@ def test_orders_are_filtered_by_a_sellers_share(ada):
     inspect(ada, "orders-by-share")
 
 
-def test_a_clawback_is_proposed_refused_to_its_proposer_and_approved_by_another(ada, open_tab, office):
+def test_clawback_can_be_approved_only_by_a_second_operator(ada, open_tab, office):
     search(ada, "s-3")
     ada.get_by_role("link", name="Claw back").click()
     ada.get_by_label("Amount").fill("1200.5")

@@ -87,7 +87,7 @@ READ_NUMBERS = """async (calls) => {
 }"""
 
 
-def test_each_country_has_its_fields_and_the_number_is_confirmed(open_form):
+def test_form_has_each_countrys_fields_and_confirms_the_account_number(open_form):
     phone = open_form(None)
     assert phone.tab.evaluate(READ_NUMBERS, [list(example) for example in NUMBERS]) == [
         example[2] for example in NUMBERS
@@ -125,7 +125,7 @@ def test_each_country_has_its_fields_and_the_number_is_confirmed(open_form):
         phone.control("account.change").click()
 
 
-def test_the_form_asks_for_what_the_bank_needs(open_form):
+def test_form_asks_for_latin_letters_and_an_address_where_required(open_form):
     address = 'address = { town = "Berlin", country = "DE" }\n[folders]'
     phone = open_form(PROFILE.replace("[folders]", address))
     phone.enter_iban("曾乐", GERMAN_IBAN)
@@ -140,7 +140,7 @@ def test_the_form_asks_for_what_the_bank_needs(open_form):
     phone.save("24-confirm-account")
 
 
-def test_an_account_beyond_the_banks_reach_is_refused_with_that_reason(open_form):
+def test_account_that_the_bank_cannot_pay_is_refused_with_that_reason(open_form):
     phone = open_form(PROFILE)
     phone.enter_iban("Ada Seller", "GB29 NWBK 6016 1331 9268 19")
     phone.sees("account.unreachable")

@@ -70,7 +70,7 @@ def visit(open_tab, url, market):
 
 def open_chart(phone, currency="EUR"):
     phone.open(f"/statement?currency={currency}", "statement.title")
-    return phone.tab.get_by_role("table", name=phone.words("chart.title"))
+    return phone.tab.get_by_role("table", name=phone.text_pattern("chart.title"))
 
 
 def test_each_bar_equals_the_net_sales_of_its_months_statement(visit, monkeypatch):
@@ -131,7 +131,7 @@ def test_the_statement_is_shown_before_any_total_has_arrived(visit):
     expect(chart).not_to_contain_text("€")
 
 
-def test_a_tab_reads_closed_months_once(visit):
+def test_chart_fetches_closed_months_only_once_per_tab(visit):
     phone = visit()
     expect(open_chart(phone).get_by_role("cell")).to_have_text(NET_SALES)
     phone.open("/payouts", "payouts.title")

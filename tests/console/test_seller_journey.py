@@ -1,4 +1,4 @@
-"""A seller's way through the page in Chromium at phone width, on a whole running system."""
+"""A seller's journeys through the page in Chromium at phone width, on a whole running system."""
 
 import json
 import subprocess
@@ -38,7 +38,7 @@ def shop(page):
 
 
 @pytest.fixture(scope="module")
-def rich(system, shop):
+def funded_sellers(system, shop):
     """Enrolled sellers with 100.00 EUR each, who share one protection period."""
     sellers = [fresh("s") for _ in range(6)]
     for seller, account in zip(sellers, [*["d-1"] * 5, CLOSED], strict=True):
@@ -137,7 +137,7 @@ def assert_no_secret_left_the_browser(phone, token, system, page):
     assert canaries.search_files(logs) == []
 
 
-def test_a_seller_enrols_with_a_passkey_adds_an_account_replaces_it_and_is_paid(open_tab, system, page):
+def test_seller_enrols_with_a_passkey_replaces_it_and_is_paid(open_tab, system, page):
     shop = page.a_shop("--require-passkey")
     seller = str(uuid.uuid4())
     system.buyers_pay(sell(shop, seller, 10_000))
@@ -171,8 +171,10 @@ def test_a_seller_enrols_with_a_passkey_adds_an_account_replaces_it_and_is_paid(
     assert system.accepted_by_bank(paid.data["end_to_end_id"]) == 1
 
 
-def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(open_tab, system, page, shop, rich):
-    seller = rich[0]
+def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(
+    open_tab, system, page, shop, funded_sellers
+):
+    seller = funded_sellers[0]
     phone = Phone(open_tab, page.url, page.a_link(shop, seller))
     phone.follow("withdraw.title")
     review(phone, "30")
@@ -220,7 +222,9 @@ def test_an_enrolment_that_a_replay_holds_is_shown_as_waiting(open_tab, system, 
         phone.tab.evaluate(
             "() => { const now = performance.now.bind(performance); performance.now = () => now() + 6e4 }"
         )
-        expect(phone.tab.locator(".outcome .notice.wait")).to_have_text(phone.words("failure.unanswered"))
+        expect(phone.tab.locator(".outcome .notice.wait")).to_have_text(
+            phone.text_pattern("failure.unanswered")
+        )
         phone.check("44-waiting-form")
         phone.open("/", "balance.title")
         expect(phone.tab.locator(".problem.wait")).to_have_attribute("data-cause", "request_waiting")
@@ -232,10 +236,10 @@ def test_an_enrolment_that_a_replay_holds_is_shown_as_waiting(open_tab, system, 
 
 
 @pytest.mark.release
-def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, shop, rich):
-    phone = Phone(open_tab, page.url, page.a_link(shop, rich[1], locale="zh-CN"), "zh")
+def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, shop, funded_sellers):
+    phone = Phone(open_tab, page.url, page.a_link(shop, funded_sellers[1], locale="zh-CN"), "zh")
     phone.follow("settings.title")
-    phone.tab.get_by_text(phone.words("accounts.title")).click()
+    phone.tab.get_by_text(phone.text_pattern("accounts.title")).click()
     phone.follow("accounts.add")
     phone.field("account.holder").fill("王小明 ☺")
     phone.control("account.number", "radio").check()
@@ -268,12 +272,12 @@ def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, s
     review(phone, "１２。５")  # noqa: RUF001 - as a Chinese keyboard types it
     confirm(phone, SECRET)
     phone.sees("withdraw.done")
-    shop.wait_for_event("payout.settled", seller_id=rich[1], amount=1_250)
+    shop.wait_for_event("payout.settled", seller_id=funded_sellers[1], amount=1_250)
 
 
 @pytest.mark.release
-def test_wrong_passwords_lock_in_german_and_leaving_closes_the_page(open_tab, page, shop, rich):
-    phone = Phone(open_tab, page.url, page.a_link(shop, rich[2], locale="de"), "de")
+def test_wrong_passwords_lock_the_seller_and_leaving_closes_the_page(open_tab, page, shop, funded_sellers):
+    phone = Phone(open_tab, page.url, page.a_link(shop, funded_sellers[2], locale="de"), "de")
     phone.follow("withdraw.title")
     review(phone, "12,50 €")
     for refusal in ("wrong_password", *["wrong_password_again"] * 3, "locked"):
@@ -290,8 +294,10 @@ def test_wrong_passwords_lock_in_german_and_leaving_closes_the_page(open_tab, pa
 
 
 @pytest.mark.release
-def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(open_tab, system, page, shop, rich):
-    seller = rich[4]
+def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(
+    open_tab, system, page, shop, funded_sellers
+):
+    seller = funded_sellers[4]
     shop.withdraws(seller, 1_000, currency="EUR")
     shop.wait_for_event("payout.settled", seller_id=seller)
     for _ in range(5):
@@ -324,10 +330,8 @@ def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(open_tab, syst
 
 
 @pytest.mark.release
-def test_a_seller_whose_account_was_closed_sees_why_replaces_it_and_is_paid(
-    open_tab, system, page, shop, rich
-):
-    seller = rich[5]
+def test_seller_with_a_closed_account_replaces_it_and_is_paid(open_tab, system, page, shop, funded_sellers):
+    seller = funded_sellers[5]
     system.bank_behaves("return_after_settling", destination=CLOSED, reason="AC04", delay_seconds=0.1)
     shop.withdraws(seller, 10_000, currency="EUR", destination_id=CLOSED)
     shop.wait_for_event("payout.returned", seller_id=seller)
@@ -347,8 +351,8 @@ def test_a_seller_whose_account_was_closed_sees_why_replaces_it_and_is_paid(
     assert withdrawals_of(system, seller) == [(10_000, "accepted")] * 2
 
 
-def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(system, page, shop, rich):
-    victim = rich[0]
+def test_request_encrypted_for_one_seller_is_refused_with_anothers_link(system, page, shop, funded_sellers):
+    victim = funded_sellers[0]
     event_id = f"page-{'0' * 32}"
     data = {"amount": 100, "currency": "EUR", "destination_id": "d-1"}
     _, sealed = shop.seals(
@@ -359,7 +363,7 @@ def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(sys
     other_shop = page.a_shop()
     other_shop.wait_for_event("seller.accepted", event_id=other_shop.enrols(victim))
     # All three have the same password and destination id.
-    for token in (page.a_link(shop, rich[3]), page.a_link(other_shop, victim)):
+    for token in (page.a_link(shop, funded_sellers[3]), page.a_link(other_shop, victim)):
         with visitor(page.url, token) as other:
             while (response := other.post("/api/requests", json=request)).status_code == 202:
                 pass
@@ -371,7 +375,7 @@ def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(sys
 
 
 @pytest.mark.parametrize("has_x25519", [True, False])
-def test_another_jose_library_opens_what_the_browser_seals(open_tab, page, has_x25519):
+def test_another_jose_library_decrypts_what_the_browser_encrypts(open_tab, page, has_x25519):
     key = generate_own_key(KeyUse.SEAL)
     content = {"password": SECRET, "amount": 10**15}
     phone = Phone(open_tab, page.url, "none", has_x25519=has_x25519)

@@ -184,13 +184,13 @@ def test_an_enrolled_seller_reviews_the_accounts_before_the_first_passkey(visit,
     phone.sees("passkey.done")
     phone.open("/settings", "settings.title")
     phone.check("64-settings")
-    phone.tab.get_by_text(phone.words("passkey.since")).click()
+    phone.tab.get_by_text(phone.text_pattern("passkey.since")).click()
     phone.sees("passkey.scope")
     phone.check("65-passkey")
     add_account(phone)
 
 
-def test_every_guarded_form_signs_also_after_the_term_has_ended(visit, system, page):
+def test_protected_forms_still_use_the_passkey_after_the_requirement_ends(visit, system, page):
     shop = page.a_shop("--require-passkey", "--scheduled-payouts")
     seller = fresh("s")
     sell(shop, seller, 10_000)
@@ -217,7 +217,7 @@ def test_every_guarded_form_signs_also_after_the_term_has_ended(visit, system, p
         phone.sees(outcome)
 
 
-def test_a_shop_without_the_term_shows_no_passkey(visit, page):
+def test_shop_without_the_passkey_requirement_shows_no_passkey(visit, page):
     shop = page.a_shop("--scheduled-payouts")
     seller = fresh("s")
     sell(shop, seller, 10_000)
@@ -236,7 +236,7 @@ def test_a_shop_without_the_term_shows_no_passkey(visit, page):
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_a_seller_moves_to_a_new_phone_with_the_old_ones_approval(visit, shop, language):
+def test_seller_moves_to_a_new_phone_with_the_old_passkeys_approval(visit, shop, language):
     seller = fresh("s")
     old = visit(shop, seller, language)
     old_passkeys = enrol(old).passkeys
@@ -258,11 +258,11 @@ def test_a_seller_moves_to_a_new_phone_with_the_old_ones_approval(visit, shop, l
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_each_new_passkey_of_a_replacement_follows_a_warning_not_to_overwrite(visit, shop, language):
+def test_replacing_a_passkey_warns_each_time_not_to_overwrite_the_current(visit, shop, language):
     phone = visit(shop, fresh("s"), language)
     device = enrol(phone)
     phone.open("/passkey/replace", "passkey.replace")
-    warning = phone.tab.get_by_text(phone.words("passkey.keep_current"))
+    warning = phone.tab.get_by_text(phone.text_pattern("passkey.keep_current"))
     for password, outcome in ((WRONG, "refusal.wrong_password"), (PASSWORD, "passkey.replaced")):
         expect(warning).to_be_visible()
         phone.check(f"76-replace-warning-before-{outcome}")
@@ -280,7 +280,7 @@ def test_each_new_passkey_of_a_replacement_follows_a_warning_not_to_overwrite(vi
     [(KEEPS_ATTESTATION, False), (KEEPS_ATTESTATION, True), (NEEDS_RP_ID,)],
     ids=["long attestation", "long attestation at the end", "needs rp.id"],
 )
-def test_an_unusual_provider_registers_and_signs(visit, shop, provider):
+def test_nonstandard_passkey_provider_registers_and_signs(visit, shop, provider):
     phone = visit(shop, fresh("s"))
     phone.tab.evaluate(*provider)
     enrol(phone)
@@ -292,7 +292,7 @@ def test_an_unusual_provider_registers_and_signs(visit, shop, provider):
     [("Acme Market Europe", "en"), ("🌸" * 4 + "杭州手工艺品市场" * 4, "zh")],
     ids=["ASCII", "several bytes a character"],
 )
-def test_a_passkeys_name_fits_64_bytes_and_keeps_its_time(visit, page, name, language):
+def test_passkey_name_is_shortened_to_64_bytes_but_keeps_its_timestamp(visit, page, name, language):
     shop = page.a_shop("--require-passkey", name=name)
     seller = str(uuid.uuid4())
     phone = visit(shop, seller, language)
@@ -303,7 +303,7 @@ def test_a_passkeys_name_fits_64_bytes_and_keeps_its_time(visit, page, name, lan
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_a_prompt_that_fails_at_once_advises_a_browser(visit, shop, language):
+def test_passkey_failure_in_a_web_view_advises_using_a_browser(visit, shop, language):
     seller = fresh("s")
     app = visit(shop, seller, language)
     app.tab.evaluate(WEB_VIEW)
@@ -321,7 +321,7 @@ def test_a_prompt_that_fails_at_once_advises_a_browser(visit, shop, language):
     assert app.sent == []
 
 
-def test_a_browser_that_prompts_only_straight_after_a_tap_needs_one_more_tap_to_sign(visit, shop):
+def test_browser_that_allows_one_prompt_per_tap_asks_for_another_tap(visit, shop):
     phone = visit(shop, fresh("s"))
     phone.tab.evaluate(ONE_PROMPT_A_TAP)
     enrol(phone)
@@ -424,7 +424,7 @@ def test_a_reset_after_a_lost_phone_sets_both_factors(visit, system, shop, langu
     add_account(phone, SECRET)
 
 
-def test_a_seller_whose_prompt_fails_after_a_reset_continues_without_a_passkey(visit, system, shop):
+def test_seller_whose_prompt_fails_after_a_reset_continues_without_a_passkey(visit, system, shop):
     seller = fresh("s")
     phone = visit(shop, seller)
     with enrol(phone).refusing():
@@ -438,7 +438,7 @@ def test_a_seller_whose_prompt_fails_after_a_reset_continues_without_a_passkey(v
     phone.open("/passkey", "passkey.set_up")
 
 
-def test_a_device_without_passkeys_says_so_and_withdraws_also_after_a_reset(visit, system, shop):
+def test_device_without_passkey_support_can_still_withdraw_and_reset(visit, system, shop):
     seller = fresh("s")
     phone = visit(shop, seller)
     phone.tab.evaluate(WITHOUT_PASSKEYS)
@@ -462,7 +462,7 @@ def test_a_device_without_passkeys_says_so_and_withdraws_also_after_a_reset(visi
     withdraw_and_be_paid(phone, "50", SECRET)
 
 
-def test_a_page_at_localhost_still_works_at_its_ip_address_and_leads_back_for_passkeys(visit, page, shop):
+def test_page_opened_by_ip_address_links_to_localhost_for_passkeys(visit, page, shop):
     address = page.url.replace("localhost", "127.0.0.1")
     enrol(visit(page.a_shop(), fresh("s"), url=address))
     phone = visit(shop, fresh("s"), url=address)
@@ -474,7 +474,7 @@ def test_a_page_at_localhost_still_works_at_its_ip_address_and_leads_back_for_pa
     enrol(phone)
 
 
-def test_a_page_that_has_only_an_ip_address_does_not_blame_the_device(visit, system, shop):
+def test_page_without_a_host_name_blames_its_address_not_the_device(visit, system, shop):
     seller = fresh("s")
     enrol(visit(shop, seller))
     with serving_page(system.environment["HOLDFAST_DATABASE_URL"], system.broker_url) as address:
@@ -487,7 +487,7 @@ def test_a_page_that_has_only_an_ip_address_does_not_blame_the_device(visit, sys
         expect(phone.tab.locator(".notice")).to_contain_text("on any device")
 
 
-def test_a_passkey_of_an_earlier_host_name_is_named_and_reset(visit, system, shop):
+def test_passkey_of_an_earlier_host_name_is_explained_and_can_be_reset(visit, system, shop):
     seller = fresh("s")
     phone = visit(shop, seller)
     enrol(phone)

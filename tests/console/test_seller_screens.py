@@ -234,7 +234,9 @@ def test_a_payout_shows_the_reference_that_the_bank_got(open_tab, url, market):
     phone = Phone(open_tab, url, own.link("ada", locale="pt-BR"))
     phone.sees("balance.available")
     phone.open(f"/payout?id={payout}", "payout.title")
-    fact = phone.tab.locator(".facts div", has=phone.tab.get_by_text(phone.words("payout.bank_reference")))
+    fact = phone.tab.locator(
+        ".facts div", has=phone.tab.get_by_text(phone.text_pattern("payout.bank_reference"))
+    )
     expect(fact.locator("dd")).to_have_text(market.harness.bank.submitted[-1].end_to_end_id)
     phone.check("26-bank-reference")
 
@@ -269,7 +271,7 @@ def test_a_statement_is_downloaded(open_tab, url, market):
     assert ",released,A-10231,,456.00,456.00,EUR," in download.value.path().read_text()
 
 
-def test_abandoned_orders_are_apart_and_refunded_ones_are_on_the_statement(open_tab, url, market):
+def test_abandoned_orders_are_listed_separately_and_refunds_are_on_the_statement(open_tab, url, market):
     harness = market.harness
     shop = market.shop
     market.enrol("busy")
@@ -327,18 +329,20 @@ def test_held_orders_and_the_statement_explain_their_figures(open_tab, url, expl
     expect(rows.filter(has_text="A-3")).to_contain_text(re.compile(r"100.00.*40.00.*3.00.*57.00"))
     for order_id, reason in (("A-4", "hold.card_too"), ("A-5", "hold.postponed")):
         for text in ("hold.after_delivery", "hold.without_delivery", reason):
-            sentence = re.compile(phone.words(text).pattern.strip("^$"))
+            sentence = re.compile(phone.text_pattern(text).pattern.strip("^$"))
             expect(rows.filter(has_text=order_id)).to_contain_text(sentence)
     phone.check("30-held-orders")
     phone.open("/statement", "statement.title")
     for text, amount in (("totals.gross", "280.00"), ("totals.fees", "13.00"), ("totals.net", "235.00")):
-        expect(rows.filter(has=phone.tab.get_by_text(phone.words(text)))).to_contain_text(re.compile(amount))
+        expect(rows.filter(has=phone.tab.get_by_text(phone.text_pattern(text)))).to_contain_text(
+            re.compile(amount)
+        )
     for order_id, text in (("A-1", "deduction.operators"), ("A-2", "deduction.refund")):
         expect(rows.filter(has_text=CATALOGUES[language][text])).to_contain_text(order_id)
     phone.check("31-statement-totals")
 
 
-def test_the_held_amount_says_that_a_debt_and_a_reserve_come_off_it(open_tab, url, market):
+def test_held_amount_explains_that_debt_and_holdback_will_be_deducted(open_tab, url, market):
     own = Market(market.harness)
     own.hold(own.enrol("ada"), 100_00)
     own.set_terms("ada", minimum=None, holdback=50_00)
@@ -349,7 +353,7 @@ def test_the_held_amount_says_that_a_debt_and_a_reserve_come_off_it(open_tab, ur
     phone.check("32-debt-and-reserve")
 
 
-def test_totals_follow_the_devices_months_and_are_added_up_from_parts(open_tab, url, market, monkeypatch):
+def test_totals_use_the_devices_time_zone_and_load_in_chunks(open_tab, url, market, monkeypatch):
     monkeypatch.setattr(sales, "_POSTINGS_A_PART", 1)
     own = Market(market.harness)
     new_year = datetime(datetime.now(UTC).year - 1, 1, 1, tzinfo=ZoneInfo("Europe/Berlin"))
@@ -368,7 +372,7 @@ def test_totals_follow_the_devices_months_and_are_added_up_from_parts(open_tab, 
     phone.sees("statement.closing")
 
 
-def test_without_its_script_the_page_has_nowhere_to_type_a_password(open_tab, url, market):
+def test_page_has_no_password_field_if_its_script_fails_to_load(open_tab, url, market):
     tab = open_tab(url, path=None, viewport=PHONE)
     tab.route("**/seal.js", lambda route: route.abort())
     tab.goto(f"/#{market.link('ada')}")
@@ -376,7 +380,7 @@ def test_without_its_script_the_page_has_nowhere_to_type_a_password(open_tab, ur
     expect(tab.locator("form, input")).to_have_count(0)
 
 
-def test_a_browser_that_cannot_seal_is_told_so_and_gets_no_form(open_tab, url, market):
+def test_browser_without_web_crypto_gets_a_message_instead_of_the_form(open_tab, url, market):
     phone = Phone(open_tab, url, market.link("ada"))
     phone.sees("balance.available")
     phone.tab.evaluate("() => { delete Crypto.prototype.subtle }")

@@ -66,9 +66,7 @@ def switch_to_webhooks(readme):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("transport", ["amqp", "http"])
-def test_a_copy_takes_orders_to_a_payout_and_a_refund_and_disputes_to_their_ends(
-    tmp_path, open_tab, transport
-):
+def test_readme_steps_complete_a_payout_a_refund_and_disputes(tmp_path, open_tab, transport):
     (checkout := tmp_path / "holdfast").mkdir()
     for name in ("examples", "clients"):
         (checkout / name).symlink_to(CHECKOUT / name)

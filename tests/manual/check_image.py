@@ -54,7 +54,7 @@ def run_in(container, variables=()):
     ]
 
 
-def test_it_has_gnupg_without_its_network_client(container):
+def test_image_has_gnupg_without_its_network_client(container):
     script = "command -v gpg; command -v gpg-agent; command -v dirmngr; true"
     assert {*buildah(*run_in(container), "sh", "-c", script).split()} == {
         "/usr/bin/gpg",
@@ -62,7 +62,7 @@ def test_it_has_gnupg_without_its_network_client(container):
     }
 
 
-def test_its_user_is_unprivileged_and_owns_the_volumes_folders(container):
+def test_image_user_is_unprivileged_and_owns_the_volume_folders(container):
     script = "id -u; stat -c %u /bank/kept /var/lib/holdfast/chain; grep -m1 -o Apache /opt/holdfast/LICENSE"
     assert buildah(*run_in(container), "sh", "-c", script).split() == ["10001", "10001", "10001", "Apache"]
     assert buildah(*run_in(container), "holdfast", "deploy", "write", "/bank/written").startswith("wrote")

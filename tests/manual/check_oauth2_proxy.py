@@ -33,7 +33,7 @@ KEY = RSAKey.generate_key(2048, auto_kid=True)
 
 
 class Provider(BaseHTTPRequestHandler):
-    """OpenID Connect's code flow. It signs in whom the header `X-Person` names; the code is the token."""
+    """OpenID Connect's code flow. It signs in the person in the header `X-Person`; the code is the token."""
 
     def do_GET(self):
         issuer = f"http://127.0.0.1:{self.server.server_port}"
@@ -139,19 +139,19 @@ def test_two_people_propose_and_approve_through_the_proxy(office, browser_of):
         assert "approved and executed" in ben.approve(proposed.url.params["id"], office.ben.password).text
 
 
-def test_the_console_is_not_reached_without_the_provider(browser_of):
+def test_console_is_unreachable_without_signing_in_at_the_provider(browser_of):
     with browser_of(None, **{"X-Forwarded-Email": "ada@example.com"}) as nobody:
         assert nobody.get("/login").json() == {"error": "sign in first"}
 
 
 @pytest.mark.parametrize("headers", [{}, {"X-Forwarded-Email": "ben@example.com"}])
-def test_a_colleagues_password_is_not_enough(office, browser_of, headers):
+def test_colleagues_password_is_refused_under_ones_own_identity(office, browser_of, headers):
     with browser_of("ada@example.com", **headers) as ada:
         refused = ada.log_in(office.ben.login, office.ben.password)
     assert refused.status_code == 403
     assert "belongs to somebody else" in refused.text
 
 
-def test_a_person_without_a_login_is_told_so(browser_of):
+def test_person_without_a_console_login_gets_an_explanation(browser_of):
     with browser_of("eve@example.com") as eve:
         assert "eve@example.com has no login here" in text_of(eve.get("/"))

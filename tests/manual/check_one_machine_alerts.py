@@ -158,7 +158,7 @@ def test_on_a_healthy_machine_only_the_heartbeat_fires(machine):
     assert [alert["alertname"] for alert in fired] == ["HoldfastHeartbeat"]
 
 
-def test_a_wrong_smtp_password_fails_the_test_alert_and_withholds_the_heartbeat(shell, machine):
+def test_wrong_smtp_password_fails_the_test_alert_and_withholds_the_heartbeat(shell, machine):
     machine.run("cat >> /etc/holdfast/machine.conf", _SETTINGS.encode())
     machine.run(f"cat > {RECEIVED}/login", b"holdfast\nanother password\n")
     assert "535 wrong password" in shell.type(f"{SCRIPT} install", exit_code=1)
@@ -173,7 +173,7 @@ def test_a_wrong_smtp_password_fails_the_test_alert_and_withholds_the_heartbeat(
     machine.run("systemctl stop holdfast-payout@1")
 
 
-def test_the_backup_keeps_statements_that_the_machine_lacks_and_has_ssh_keys(installation, machine):
+def test_backup_keeps_deleted_statements_and_includes_ssh_keys(installation, machine):
     machine.run("""
         runuser -u ada -- sh -c 'mkdir -p ~/.ssh; echo ssh-ed25519 ADA > ~/.ssh/authorized_keys'
         runuser -u ben -- sh -c 'mkdir -p ~/.ssh; ln -sf /etc/holdfast/admin.password ~/.ssh/authorized_keys'
@@ -193,7 +193,7 @@ def test_the_backup_keeps_statements_that_the_machine_lacks_and_has_ssh_keys(ins
     assert machine.run(unpack, installation.backup_key.encode()) == f"{commit}ssh-ed25519 ADA\n"
 
 
-def test_a_rehearsal_needs_the_key_and_a_fifth_of_the_disk(installation, shell, machine):
+def test_rehearsal_needs_the_backup_key_and_a_fifth_of_the_disk(installation, shell, machine):
     other_key = machine.run("age-keygen | tail -1")
     assert "does not open" in shell.type(f"{SCRIPT} rehearse", given=other_key, exit_code=1)
     machine.run(_SHRINK_THE_DISK)
@@ -202,7 +202,7 @@ def test_a_rehearsal_needs_the_key_and_a_fifth_of_the_disk(installation, shell, 
     wait_for_alert(machine, "HoldfastRehearsalFailed")
 
 
-def test_a_killed_rehearsal_drops_its_cluster_and_passes_when_run_again(installation, machine):
+def test_killed_rehearsal_drops_its_cluster_and_passes_when_repeated(installation, machine):
     machine.sql("ALTER SYSTEM SET archive_mode = on")
     machine.run("systemctl start holdfast-backup")
     start_rehearsal(installation)
@@ -214,7 +214,7 @@ def test_a_killed_rehearsal_drops_its_cluster_and_passes_when_run_again(installa
     assert "HoldfastRehearsalFailed" not in machine.run(_LIST_ALERTS)
 
 
-def test_a_stopped_payout_worker_reaches_a_person(machine):
+def test_stopped_payout_worker_sends_an_alert(machine):
     wait_for_alert(machine, "HoldfastPoolGone", "holdfast-payout")
     machine.run("systemctl start holdfast-payout@1")
 
@@ -228,7 +228,7 @@ def test_a_power_cut_leaves_no_scratch_cluster_and_alerts_come_back(installation
     machine.wait_for(f"{_LIST_ALERTS} | grep HoldfastHeartbeat")
 
 
-def test_a_failed_audit_reaches_a_person_and_fails_the_monthly_rehearsal(machine):
+def test_failed_audit_sends_an_alert_and_fails_the_monthly_rehearsal(machine):
     machine.sql(_FORGE_A_POSTING)
     assert machine.attempt("systemctl start holdfast-audit").returncode != 0
     machine.run("systemctl is-active holdfast-rehearsal.timer")
@@ -239,7 +239,7 @@ def test_a_failed_audit_reaches_a_person_and_fails_the_monthly_rehearsal(machine
     wait_for_alert(machine, "HoldfastAuditFailed")
 
 
-def test_the_heartbeat_ceases_while_alerts_would_reach_nobody(machine):
+def test_heartbeat_stops_while_alerts_cannot_be_delivered(machine):
     assert back_up(machine) == ""
     machine.run("systemctl stop receivers")
     assert back_up(machine).count("accepts no connection") == 2
@@ -250,7 +250,7 @@ def test_the_heartbeat_ceases_while_alerts_would_reach_nobody(machine):
     machine.run("systemctl start prometheus-alertmanager")
 
 
-def test_the_heartbeat_ceases_when_everything_is_stopped_or_the_disk_is_full(shell, machine):
+def test_heartbeat_stops_if_services_are_down_or_the_disk_is_full(shell, machine):
     shell.type("sudo -iu ada holdfast payouts pause --why maintenance")
     machine.run("systemctl stop 'holdfast-*@*.service' rabbitmq-server caddy")
     assert "the API does not answer through Caddy" in back_up(machine)

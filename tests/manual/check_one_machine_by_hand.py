@@ -68,7 +68,7 @@ class Site:
 
     def check_books(self, operators, day):
         operators.wait_for_text(f"/bank/day?day={day}", "at hausbank Matches")
-        operators.look(operators.ada, f"day-{day}")
+        operators.check_screen(operators.ada, f"day-{day}")
         checks = f"holdfast audit --full && holdfast reconcile --day {day}"
         command = [*self._ssh("ada"), "ada@escrow", f"bash -lc '{checks}'"]
         checked = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -108,7 +108,7 @@ class Site:
             yield steps.Operators(open_tab, ada, ben, inspects=True)
 
 
-def test_operators_who_bank_by_hand_pay_each_withdrawal_once_although_the_machine_is_lost(tmp_path):
+def test_manual_banking_pays_each_withdrawal_once_although_the_machine_is_lost(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
     make_repository(repository)
@@ -149,7 +149,7 @@ def test_operators_who_bank_by_hand_pay_each_withdrawal_once_although_the_machin
 
         with site.operators(open_tab) as operators:
             operators.wait_for_text("/bank", taken_file)
-            operators.look(operators.ada, "bank-during-the-restore")
+            operators.check_screen(operators.ada, "bank-during-the-restore")
             steps.add_the_credit(site, operators, portal)
             new.type_the_rest()
             steps.pay_only_what_is_new_after_the_restore(site, operators, portal, frozen_id)
@@ -190,7 +190,7 @@ def show_the_largest_export(site, operators):
 
 
 def end_the_backup(machine):
-    """The storage gets all that has happened so far, and from then on only the copy of `kept`."""
+    """Back up everything so far. After that, the storage gets only the payment files in `kept`."""
     machine.run("systemctl stop holdfast-backup-files.timer; systemctl start holdfast-backup-files")
     current = machine.sql("SELECT pg_walfile_name(pg_switch_wal())").strip()
     archived = f"SELECT last_archived_wal >= '{current}' FROM pg_stat_archiver"

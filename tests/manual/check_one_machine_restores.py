@@ -23,7 +23,7 @@ _MARKER = "/mnt/backup/kept/restored-from-copy"
 _PGBACKREST = "sudo -iu postgres pgbackrest --stanza=holdfast"
 
 
-def test_a_seller_is_paid_once_despite_damage_and_a_wrong_answer(tmp_path):
+def test_seller_is_paid_once_despite_damaged_backups_and_an_operators_mistake(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
     snapshot = tmp_path / "snapshot"

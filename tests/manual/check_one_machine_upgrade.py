@@ -66,7 +66,7 @@ class Release(NamedTuple):
         return f"/opt/holdfast/venv-{self.commit[:12]}"
 
 
-def test_a_machine_of_0_10_upgrades_and_each_of_its_storages_restores(tmp_path):
+def test_release_0_10_upgrades_and_each_stages_backup_restores(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
     make_repository(repository)

@@ -138,7 +138,7 @@ def live_shop(tmp_path_factory):
         yield shop, world
 
 
-def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_https(live_shop):
+def test_example_shop_completes_a_disputed_card_order_and_payout_over_https(live_shop):
     shop, world = live_shop
     shell = world.shell
     lose_a_dispute(shop)
@@ -162,7 +162,7 @@ def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_
     shell.type("sudo -iu ada holdfast audit --full")
 
 
-def test_a_dispute_finds_the_money_after_caddy_was_down_at_the_periods_end(live_shop):
+def test_dispute_delayed_by_a_caddy_outage_still_freezes_the_money(live_shop):
     shop, world = live_shop
     machine = world.shell.machine
     cart = {"order_id": "o-2", "buyer_id": "b-2", "splits": {"C": 10_000, "D": 5_000}, "protection_days": 3}

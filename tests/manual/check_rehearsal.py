@@ -44,7 +44,7 @@ def machine(tmp_path):
         yield Machine(servers, tmp_path / "machine", f"http://127.0.0.1:{endpoint.server_port}")
 
 
-def test_the_rehearsal_pays_a_seller_after_a_rotation(machine):
+def test_rehearsal_pays_a_seller_after_a_password_rotation(machine):
     _pip, short_day, profile = commands_under("Rehearse without a bank")
     machine.run(f"{short_day.replace('=60', '=2')} && {profile}")
     *_, init, run = commands_under("Install")

@@ -88,7 +88,7 @@ def backlog_for_keda(monitor, folder):
     return value
 
 
-def test_stopping_one_raises_its_alerts_and_none_of_the_others(servers, tmp_path):
+def test_stopping_one_installation_raises_only_its_own_alerts(servers, tmp_path):
     jobs = {}
     running = {name: ExitStack() for name in _NAMES}
     with ExitStack() as leaving:

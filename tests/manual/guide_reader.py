@@ -1,4 +1,4 @@
-"""Does on a machine what docs/operate/deploying.md says, and plays the shop, its seller and the bank."""
+"""Follows docs/operate/deploying.md on a machine, and plays the shop, its seller and the bank."""
 
 import json
 import re

@@ -163,10 +163,10 @@ class World:
         self.order(order_id, seller)
         self.book(PRICE_MINOR, text=[self.find_reference(order_id)])
 
-    def pay_in(self, words):
-        """Transfer 100.00 of our own, and book it with the page's command that has these words."""
-        show, propose, approve = read_booking(words)
-        self.book(_OWN_MONEY_MINOR, text=[words])
+    def pay_in(self, phrase):
+        """Transfer 100.00 of our own money, and book it with the page's command that contains `phrase`."""
+        show, propose, approve = read_booking(phrase)
+        self.book(_OWN_MONEY_MINOR, text=[phrase])
         [entry] = self._wait(lambda: json.loads(self.shell.machine.run(f"{show} --json")), "the transfer")
         assert entry["statement_line"] in self.shell.type(show)
         self.shell.type(propose.replace("ENTRY", entry["statement_line"]))

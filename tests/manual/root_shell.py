@@ -144,8 +144,8 @@ def _log_in_if_marked(command):
 def read_set_up():
     """Return the page's commands, without the bookings that need a statement, which `World` types."""
     commands = read_commands("one-machine.md")
-    for words in ("book funding", "shop deposit"):
-        start = _find_booking(commands, words)
+    for phrase in ("book funding", "shop deposit"):
+        start = _find_booking(commands, phrase)
         del commands[start : start + 3]
     return commands
 
@@ -157,15 +157,15 @@ def read_terms():
     return [f"{name}={value}" for name, value in options if not name.endswith(("-url", "--ed25519"))]
 
 
-def read_booking(words):
+def read_booking(phrase):
     """Return the page's commands that list a bank entry, propose to book it, and approve that."""
     commands = read_commands("one-machine.md")
-    start = _find_booking(commands, words)
+    start = _find_booking(commands, phrase)
     return commands[start : start + 3]
 
 
-def _find_booking(commands, words):
-    [proposal] = [number for number, command in enumerate(commands) if words in command]
+def _find_booking(commands, phrase):
+    [proposal] = [number for number, command in enumerate(commands) if phrase in command]
     return proposal - 1
 
 
@@ -241,14 +241,14 @@ class RootShell:
             self.values["--since SINCE"] = since[1]
         return printed
 
-    def type_up_to(self, words):
-        """Type the commands before the next one that has these words."""
-        while words not in self.left[0]:
+    def type_up_to(self, phrase):
+        """Type the commands before the next one that contains `phrase`."""
+        while phrase not in self.left[0]:
             self.type(self.left.popleft())
 
-    def type_through(self, words, **options):
-        """Type that one too, and return what it prints."""
-        self.type_up_to(words)
+    def type_through(self, phrase, **options):
+        """Type the commands through the next one that contains `phrase`, and return that one's output."""
+        self.type_up_to(phrase)
         return self.type(self.left.popleft(), **options)
 
     def type_the_rest(self):

@@ -31,7 +31,7 @@ def table(title, page=CHANGE_AN_ORDER):
 
 
 class Shop(CardShop):
-    """The page's shop `acme`, which knows what its buyers have paid."""
+    """The page's shop `acme`; it keeps track of what its buyers have paid."""
 
     def __init__(self, harness, method, *, page=CHANGE_AN_ORDER, **terms):
         super().__init__(harness, **{"currency": "EUR", "fee_bps": 1_000, "refund_days": 14} | terms)

@@ -55,13 +55,13 @@ def paid_out(shop):
     return sum(event.data["amount"] for event in shop.harness.emitted if event.type == "payout.settled")
 
 
-def test_a_ban_on_the_shops_site_alone_leaves_the_schedule_paying(shop, orders):
+def test_ban_on_the_shops_site_alone_does_not_stop_scheduled_payouts(shop, orders):
     shop.release(*orders)
     run_schedules(shop)
     assert paid_out(shop) == 1_800 + 9_000 + 7_200
 
 
-def test_a_freeze_alone_leaves_the_buyers_without_a_refund(shop, orders, holdfast):
+def test_freeze_alone_does_not_keep_released_orders_refundable(shop, orders, holdfast):
     assert shop.run(holdfast, FREEZE).exit_code == 0
     shop.release(*orders)
     refund, _, _ = shop.blocks(HELD_ORDERS, "json")
@@ -70,7 +70,7 @@ def test_a_freeze_alone_leaves_the_buyers_without_a_refund(shop, orders, holdfas
 
 
 @METHODS
-def test_buyers_are_refunded_and_the_seller_gets_the_rest_only_after_the_freeze(shop, orders, holdfast):
+def test_ban_recipe_refunds_buyers_and_pays_the_remainder_after_unfreezing(shop, orders, holdfast):
     alone, cart = orders
     assert shop.run(holdfast, FREEZE).exit_code == 0
     [cancellation] = shop.blocks("3. Cancel the schedule", "json")

@@ -46,7 +46,7 @@ def _refund_postage(shop, order, refund, *, is_released):
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("row", table("Postage"), ids=lambda row: row[0])
-def test_postage(shop, row, is_released):
+def test_postage_refunds_divide_as_the_table_states(shop, row, is_released):
     amount, fee, seller_keeps, shop_keeps = map(minor, row[1:])
     order, refund = shop.blocks("Postage", "json")
     if row[0] != "the postage":
@@ -55,7 +55,7 @@ def test_postage(shop, row, is_released):
     assert outcome == (10_800 - amount, seller_keeps, shop_keeps)
 
 
-def test_postage_that_the_seller_earns(shop):
+def test_refund_of_postage_that_the_seller_earned_comes_from_the_seller(shop):
     order, refund = shop.blocks("Postage", "json")
     order["splits"][0]["fee"] = 1_000
     refund["refunds"][0]["fee"] = 0
@@ -63,14 +63,14 @@ def test_postage_that_the_seller_earns(shop):
 
 
 @METHODS
-def test_a_tip(shop):
+def test_tip_reaches_the_seller_without_commission(shop):
     [tip] = shop.blocks("A tip or an extra payment", "json")
     shop.release(shop.buy({"amount": 4_000}), shop.buy(tip))
     assert shop.outcome() == (4_500, 4_100, 400)
 
 
 @METHODS
-def test_a_security_deposit(shop):
+def test_security_deposit_stays_frozen_until_its_dispute_is_resolved(shop):
     order, opening, resolution = shop.blocks("A deposit", "json")
     rental = shop.buy({"amount": 10_000})
     deposit = shop.buy(order)
@@ -82,7 +82,7 @@ def test_a_security_deposit(shop):
     assert shop.outcome() == (13_000, 12_000, 1_000)
 
 
-def test_a_down_payment(shop):
+def test_down_payment_is_released_before_the_final_payment(shop):
     shop.release(shop.buy({"amount": 15_000}))
     assert shop.has("s-1") == 13_500
     shop.release(shop.buy({"amount": 35_000}))
@@ -92,7 +92,7 @@ def test_a_down_payment(shop):
 @METHODS
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("row", table("An exchange"), ids=lambda row: row[0])
-def test_an_exchange(shop, row):
+def test_exchange_pays_the_seller_for_the_replacements_price(shop, row):
     price, refund, further, seller_gets = map(minor, row)
     [opening] = shop.blocks("An exchange", "json")
     order = shop.buy({"order_id": opening["order_id"], "amount": 6_000})
@@ -109,7 +109,7 @@ OF_ANOTHER_SELLER = {"amount": 8_000, "splits": [{"seller_id": "s-2", "amount": 
 
 
 @METHODS
-def test_another_seller_for_a_funded_order(shop):
+def test_funded_order_moves_to_another_seller_by_refund_and_new_order(shop):
     first = shop.buy({"amount": 8_000})
     assert shop.send("order.cancelled", {"order_id": first["order_id"]})
     shop.refund(first, 8_000)
@@ -119,7 +119,7 @@ def test_another_seller_for_a_funded_order(shop):
 
 
 @pytest.mark.parametrize("method", ["transfer"])
-def test_another_seller_before_the_transfer(shop):
+def test_unpaid_order_moves_to_another_seller_by_cancellation_and_new_order(shop):
     first = shop.report_order({"amount": 8_000})
     assert shop.send("order.cancelled", {"order_id": first["order_id"]}) is None
     shop.release(first, shop.buy(OF_ANOTHER_SELLER))
@@ -127,7 +127,7 @@ def test_another_seller_before_the_transfer(shop):
     assert shop.has("s-1") == 0
 
 
-def test_another_seller_before_the_providers_payout_with_a_new_payment(shop):
+def test_unsettled_card_order_moves_to_another_seller_with_a_new_payment(shop):
     first = shop.report_order({"amount": 8_000})
     parts = [{"seller_id": "s-1", "amount": 8_000}]
     refund = {"refund_id": "r-1", "order_id": first["order_id"], "refunds": parts}
@@ -138,7 +138,7 @@ def test_another_seller_before_the_providers_payout_with_a_new_payment(shop):
     assert shop.has("s-1") == 0
 
 
-def test_another_seller_keeps_the_card_payment_only_through_two_operators(shop, holdfast):
+def test_moving_a_card_payment_to_another_seller_needs_two_operators(shop, holdfast):
     [data] = shop.blocks("Another seller", "json")
     first = shop.report_order({"order_id": "o-6", "amount": 8_000, "provider_reference": "pi_6"})
     assert shop.send("order.cancelled", {"order_id": "o-6"}) is None
@@ -166,7 +166,7 @@ def test_another_seller_keeps_the_card_payment_only_through_two_operators(shop, 
     assert shop.has("s-2") == 6_750
 
 
-def test_a_discount_within_the_commission(shop):
+def test_discount_within_the_commission_costs_the_seller_nothing(shop):
     [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs/shops/credit-a-seller.md").read_text("utf-8"))
     order = shop.buy({"amount": 9_600, "splits": [json.loads(split)]})
     shop.release(order)
@@ -253,7 +253,7 @@ def test_the_totals_count_both_orders_of_a_gift_card(shop, transfers, holdfast):
     assert (row["orders"], row["gross"], row["net"]) == ("2", "100.00", "90.00")
 
 
-def test_a_period_of_gift_cards_whose_sum_is_0_needs_no_transfer(shop, transfers):
+def test_gift_card_report_that_nets_to_zero_needs_no_transfer(shop, transfers):
     shop.refund(with_a_gift_card(shop, transfers)[1], 3_000)
     alone = next_use(shop, 3_000)
     transfers(shop.blocks("A gift card", "csv")[1].replace("50.00", "30.00"), 0)
@@ -268,7 +268,7 @@ def test_operators_settle_the_last_refund_of_a_gift_card(shop, transfers):
     assert shop.outcome() == (7_000, 6_300, 700 + 3_000)
 
 
-def test_an_unchecked_report_of_gift_cards_can_take_a_sellers_money(shop, transfers):
+def test_chargeback_line_in_a_gift_card_report_debits_the_seller(shop, transfers):
     with_a_gift_card(shop, transfers)
     next_use(shop, 5_000)
     transfers(shop.blocks("A gift card", "csv")[1].replace(",refund,", ",chargeback,"), 2_000)

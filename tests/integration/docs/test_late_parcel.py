@@ -72,13 +72,13 @@ def test_only_a_postponement_before_the_delivery_gives_the_full_period(shop, clo
     assert released_on == f"{DELIVERED_AT.day + int(days)} April"
 
 
-def test_a_date_before_the_deadline_changes_nothing(shop, clock):
+def test_postponement_to_before_the_deadline_changes_nothing(shop, clock):
     assert postpone(shop, deliver_by="2027-03-30T00:00:00Z") == "postponement.accepted"
     deliver(shop, clock)
     assert days_to_object(shop, clock) == 2
 
 
-def test_without_the_term_a_dispute_keeps_the_money_for_the_buyer(shop, clock, holdfast):
+def test_with_postponements_disabled_a_dispute_keeps_the_money_held(shop, clock, holdfast):
     assert holdfast("shop", "update", shop.id, "--postpone-days", "0").exit_code == 0
     assert postpone(shop) == "over_limit"
     deliver(shop, clock)

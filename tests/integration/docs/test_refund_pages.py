@@ -28,7 +28,7 @@ def new_shop(make_harness):
 
 
 @pytest.mark.parametrize(("has_fee", "seller_keeps"), [(True, 4_750), (False, 4_375)])
-def test_a_refund_of_the_item_with_the_higher_rate(new_shop, has_fee, seller_keeps):
+def test_refunds_explicit_fee_overrides_the_orders_average_commission_rate(new_shop, has_fee, seller_keeps):
     shop = new_shop()
     [refund] = shop.blocks("Name the commission", "json")
     if not has_fee:
@@ -40,7 +40,7 @@ def test_a_refund_of_the_item_with_the_higher_rate(new_shop, has_fee, seller_kee
 
 
 @pytest.mark.parametrize("row", table("A refund's fee", "reference/refunds.md"), ids=lambda row: row[0])
-def test_a_named_fee_beside_a_chargeback(new_shop, row):
+def test_refund_fee_and_chargeback_return_commission_as_the_table_states(new_shop, row):
     shop = new_shop()
     [refund] = shop.blocks("Name the commission", "json")
     order = shop.buy(TWO_RATES)
@@ -61,7 +61,7 @@ def test_a_named_fee_beside_a_chargeback(new_shop, row):
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("row", table("What a refund does", CHARGE), ids=lambda row: "-".join(row[:2]))
-def test_a_refund_of_a_sale_with_a_charge(new_shop, row, is_released):
+def test_refund_of_a_sale_with_a_seller_charge_matches_the_table(new_shop, row, is_released):
     amount, fee, seller_keeps, shop_keeps, label, uncollected = map(minor, row)
     [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs" / CHARGE).read_text(encoding="utf-8"))
     shop = new_shop()
@@ -82,7 +82,7 @@ def test_a_refund_of_a_sale_with_a_charge(new_shop, row, is_released):
     ("is_released", "refund_days", "rejection"),
     [(False, 0, None), (True, 14, None), (True, 0, "not_refundable")],
 )
-def test_the_seller_bears_a_card_refund_once_whatever_the_answer(
+def test_seller_bears_a_card_refund_once_even_if_its_request_is_rejected(
     new_shop, is_released, refund_days, rejection
 ):
     """Step 4 of docs/shops/cards.md."""

@@ -19,24 +19,26 @@ PAGES = sorted([CHECKOUT / "CHANGELOG.md", *(CHECKOUT / "docs").rglob("*.md")])
 
 _BLOCK = re.compile(r"^ *```sql\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 # Such a block is not for Holdfast's database.
-_OF_THE_EXAMPLE = "-- In the example shop's database"
+_EXAMPLE_SHOP_MARKER = "-- In the example shop's database"
 _SPAN = re.compile(r"(?<!`)`((?:SELECT|WITH|INSERT INTO|UPDATE|DELETE FROM) [^`]+)`(?!`)")
 
 
 def _statements(page: str) -> Iterator[str]:
-    for block in (block for block in _BLOCK.findall(page) if _OF_THE_EXAMPLE not in block):
+    for block in (block for block in _BLOCK.findall(page) if _EXAMPLE_SHOP_MARKER not in block):
         yield from filter(None, map(str.strip, block.split(";")))
     yield from (span.strip().rstrip(";") for span in _SPAN.findall(re.sub(r"(?s)```.*?```", "", page)))
 
 
-SHOWN = [
+DOCUMENTED_SQL = [
     (page.stem, " ".join(statement.split()))
     for page in PAGES
     for statement in _statements(page.read_text(encoding="utf-8"))
 ]
 _ABOUT_LOGINS = ("CREATE", "GRANT CONNECT")
 _QUERIES = [
-    pytest.param(sql, id=f"{page}: {sql[:60]}") for page, sql in SHOWN if not sql.startswith(_ABOUT_LOGINS)
+    pytest.param(sql, id=f"{page}: {sql[:60]}")
+    for page, sql in DOCUMENTED_SQL
+    if not sql.startswith(_ABOUT_LOGINS)
 ]
 
 
@@ -51,7 +53,7 @@ def granted(database_url: str) -> Iterator[psycopg.Connection]:
 
 
 def as_operator(granted: psycopg.Connection, statement: str) -> None:
-    """Plan a statement with an operator's rights, and check those; nothing is carried out."""
+    """Plan a statement with an operator's privileges, which checks them; nothing is executed."""
     # A prepared statement outlives its transaction, also that of a test that failed.
     granted.execute(b"DEALLOCATE ALL")
     with granted.transaction(force_rollback=True):
@@ -62,14 +64,12 @@ def as_operator(granted: psycopg.Connection, statement: str) -> None:
 
 
 @pytest.mark.parametrize("statement", _QUERIES)
-def test_a_statement_of_the_docs_can_be_run_by_an_operator(
-    granted: psycopg.Connection, statement: str
-) -> None:
+def test_documented_sql_can_be_run_by_an_operator(granted: psycopg.Connection, statement: str) -> None:
     as_operator(granted, re.sub(r"\b(PID)\b", "1", statement))
 
 
 def shown_with(word: str) -> bytes:
-    [statement] = [sql for page, sql in SHOWN if page == "runbook" and word in sql]
+    [statement] = [sql for page, sql in DOCUMENTED_SQL if page == "runbook" and word in sql]
     return statement.encode()
 
 
@@ -124,8 +124,8 @@ def test_ending_a_session_needs_the_role_that_the_runbook_names(granted, databas
             admin.execute(f"RESET ROLE; DROP OWNED BY {login}; DROP ROLE {login}".encode())
 
 
-def test_the_role_of_a_process_is_made_as_the_page_shows(granted: psycopg.Connection) -> None:
-    creating = [sql for _, sql in SHOWN if sql.startswith(_ABOUT_LOGINS)]
+def test_documented_sql_creates_a_process_login(granted: psycopg.Connection) -> None:
+    creating = [sql for _, sql in DOCUMENTED_SQL if sql.startswith(_ABOUT_LOGINS)]
     assert creating
     with granted.transaction(force_rollback=True):
         for statement in creating:
@@ -134,13 +134,13 @@ def test_the_role_of_a_process_is_made_as_the_page_shows(granted: psycopg.Connec
             )
 
 
-def test_the_pages_show_what_this_looks_for() -> None:
-    """Else a change of how pages are written would leave nothing to check."""
+def test_extraction_finds_the_documented_sql() -> None:
+    """Otherwise a change to the pages' format would leave nothing to check."""
     assert len(_QUERIES) >= 10
-    assert {"runbook", "approvals", "CHANGELOG"} <= {page for page, _ in SHOWN}
+    assert {"runbook", "approvals", "CHANGELOG"} <= {page for page, _ in DOCUMENTED_SQL}
 
 
-def test_a_statement_that_is_wrong_or_not_the_operators_is_found(granted: psycopg.Connection) -> None:
+def test_invalid_or_forbidden_sql_is_detected(granted: psycopg.Connection) -> None:
     with pytest.raises(psycopg.errors.UndefinedColumn):
         as_operator(granted, "SELECT no_such_column FROM holds")
     with pytest.raises(psycopg.errors.InsufficientPrivilege):

@@ -136,7 +136,7 @@ ROWS = {
 
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("row", table("Which sellers bear it", PAGE), ids=lambda row: row[0])
-def test_which_sellers_bear_it(harness, row):
+def test_card_losses_are_divided_among_sellers_as_the_table_states(harness, row):
     deducted, a_keeps, b_keeps, shop_bears = map(minor, row[1:])
     cart = Cart(harness)
     cart.play(ROWS[row[0]])
@@ -232,7 +232,8 @@ HEADINGS = [part.split("\n")[0] for part in section("When the wrong seller pays"
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("heading", HEADINGS)
-def test_events_show_that_the_wrong_seller_pays_and_the_remedy_corrects_it(harness, heading):
+def test_documented_remedy_moves_a_loss_from_the_wrong_seller(harness, heading):
+    """Before the remedy, the shop can see the wrong division from its events alone."""
     history, wrong, remedy, right = WRONG_SELLER[heading]
     cart = Cart(harness)
     cart.play(history)

@@ -11,7 +11,7 @@ from holdfast.cli import app as cli
 from schemas.currencies import CURRENCY_DIGITS
 
 HOLDFAST: Any = typer.main.get_command(cli.build_app())
-# What a page writes for a value of the reader's own, and one that the command takes.
+# The pages' placeholders, each with a value that the command accepts.
 _VALUES = {
     "…": "because",
     "...": "because",
@@ -26,38 +26,40 @@ _VALUES = {
     "SELLER=AMOUNT": "s-1=1050",
     "TYPE": "order.paid",
 }
-# Typer's own, at every command; it would print and end.
-_OF_TYPER = {"--help", "--version", "--install-completion", "--show-completion"}
-# Where a shell's own business begins.
+# Typer adds these to every command; each would print something and exit.
+_TYPER_OPTIONS = {"--help", "--version", "--install-completion", "--show-completion"}
+# Shell operators, which end a command's arguments.
 _SHELL = {"|", "||", "&&", ">", ">>", "<", ";", "&"}
 
 
-def _words(line: str) -> list[str]:
-    """Split as a shell does, up to a pipe, redirection or remark; brackets only say what is optional."""
-    words = []
-    for word in shlex.split(line.replace("\\|", "|").replace("[", " ").replace("]", " "), comments=True)[1:]:
-        if word in _SHELL:
+def _split_arguments(line: str) -> list[str]:
+    """Split as a shell does, up to a pipe, redirection or comment. Brackets only mark optional parts."""
+    arguments = []
+    for argument in shlex.split(line.replace("\\|", "|").replace("[", " ").replace("]", " "), comments=True)[
+        1:
+    ]:
+        if argument in _SHELL:
             break
-        words.append(word)
-    return words
+        arguments.append(argument)
+    return arguments
 
 
-def _variants(words: list[str]) -> Iterator[list[str]]:
+def _variants(arguments: list[str]) -> Iterator[list[str]]:
     """Read `approve|reject` as one command each."""
-    for position, word in enumerate(words):
-        if "|" in word and re.fullmatch(r"[a-z|-]+", word):
-            for choice in word.split("|"):
-                yield from _variants([*words[:position], choice, *words[position + 1 :]])
+    for position, argument in enumerate(arguments):
+        if "|" in argument and re.fullmatch(r"[a-z|-]+", argument):
+            for choice in argument.split("|"):
+                yield from _variants([*arguments[:position], choice, *arguments[position + 1 :]])
             return
-    yield words
+    yield arguments
 
 
 def problem_of(line: str, *, whole: bool = True) -> str | None:
-    """Return what is wrong with a command line, as `holdfast` would say it; what it lacks only if `whole`."""
-    for words in _variants(_words(line)):
+    """Return the error that `holdfast` gives for a command line; missing arguments count only if `whole`."""
+    for arguments in _variants(_split_arguments(line)):
         command = HOLDFAST
         path = "holdfast"
-        rest = [_VALUES.get(word, word) for word in words if word not in _OF_TYPER]
+        rest = [_VALUES.get(argument, argument) for argument in arguments if argument not in _TYPER_OPTIONS]
         while hasattr(command, "commands") and rest and not rest[0].startswith("-"):
             name = rest.pop(0)
             if name not in command.commands:
@@ -75,9 +77,11 @@ def problem_of(line: str, *, whole: bool = True) -> str | None:
     return None
 
 
-def _with_real_values(words: list[str]) -> list[str]:
-    """Shops and banks are written in capitals on the pages, as no id of one may be."""
+def _with_real_values(arguments: list[str]) -> list[str]:
+    """Replace the pages' upper-case placeholders for shops and banks, which are not valid ids."""
     return [
-        word.lower() if re.fullmatch(r"[A-Z_]+", word) and word not in CURRENCY_DIGITS else word
-        for word in words
+        argument.lower()
+        if re.fullmatch(r"[A-Z_]+", argument) and argument not in CURRENCY_DIGITS
+        else argument
+        for argument in arguments
     ]

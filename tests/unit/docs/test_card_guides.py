@@ -1,4 +1,4 @@
-"""What shops and operators copy about cards leads them to no trap."""
+"""The examples that shops and operators copy from the card guides avoid known mistakes."""
 
 import re
 from pathlib import Path
@@ -9,13 +9,13 @@ CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
 
 
-def test_only_the_reference_for_card_cases_teaches_assignments():
+def test_only_the_card_reference_mentions_loss_assignments():
     """An assignment before a case's first notice makes Holdfast ignore that case's notices."""
     pages = [*DOCS.glob("shops/*.md"), *DOCS.glob("finance/*.md"), DOCS / "reference/reasons.md"]
     assert [page.name for page in pages if "loss.assigned" in page.read_text(encoding="utf-8")] == []
 
 
-def test_no_example_of_a_providers_account_is_the_marketplaces_own():
+def test_example_provider_accounts_differ_from_the_marketplaces_accounts():
     manual = "".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
     own_accounts = set(re.findall(r"bank account add \w+ (\w+)", manual))
     payer_accounts = set(re.findall(r"--payer-account[ =](\w+)", manual + AddProvider.example))

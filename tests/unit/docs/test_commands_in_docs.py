@@ -1,4 +1,4 @@
-"""Every `holdfast …` that a page shows is a command with options that exist, as the real one reads it."""
+"""Every `holdfast …` command line in the docs is accepted by the real parser."""
 
 import re
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ PAGES = sorted([*(CHECKOUT / "docs").rglob("*.md"), *CHECKOUT.glob("*.md")])
 _GENERATED = re.compile(r"<!-- commands: begin.*", re.DOTALL)
 
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
-# What somebody copies at three in the morning is whole; elsewhere a command may be named with less.
+# Commands that operators copy during an incident must be complete; elsewhere arguments may be left out.
 _WHOLE_ON = (
     "CHANGELOG",
     "docs/runbook",
@@ -27,7 +27,7 @@ _WHOLE_ON = (
 
 
 def _spans(page: str) -> Iterator[tuple[str, bool]]:
-    """Yield what a page shows as a command line, and whether it stands in a block, else between backticks."""
+    """Yield each command line of a page, and whether it is in a code block rather than in backticks."""
     for language, block in _FENCE.findall(page):
         if language in {"console", "bash", "sh", "shell"}:
             for line in re.sub(r"\\\n\s*", " ", block).splitlines():
@@ -38,32 +38,39 @@ def _spans(page: str) -> Iterator[tuple[str, bool]]:
         yield " ".join(code.split()), False
 
 
-SHOWN = {
-    str(page.relative_to(CHECKOUT)): shown
-    for page in PAGES
-    if (shown := list(dict.fromkeys(_spans(_GENERATED.sub("", page.read_text(encoding="utf-8"))))))
-}
+def _find_command_lines() -> dict[str, list[tuple[str, bool]]]:
+    by_page = {}
+    for page in PAGES:
+        text = _GENERATED.sub("", page.read_text(encoding="utf-8"))
+        lines = list(dict.fromkeys(_spans(text)))
+        if lines:
+            by_page[str(page.relative_to(CHECKOUT))] = lines
+    return by_page
 
 
-@pytest.mark.parametrize("page", SHOWN)
-def test_command_lines_of_the_docs_are_such_as_holdfast_takes(page: str) -> None:
+COMMAND_LINES = _find_command_lines()
+
+
+@pytest.mark.parametrize("page", COMMAND_LINES)
+def test_documented_command_lines_parse(page: str) -> None:
     problems = {
-        line: problem_of(line, whole=in_block or page.startswith(_WHOLE_ON)) for line, in_block in SHOWN[page]
+        line: problem_of(line, whole=in_block or page.startswith(_WHOLE_ON))
+        for line, in_block in COMMAND_LINES[page]
     }
     assert {line: problem for line, problem in problems.items() if problem is not None} == {}
 
 
 @pytest.mark.parametrize("command", EXAMPLES)
-def test_example_of_a_commands_help_is_one_that_holdfast_takes(command: str) -> None:
+def test_example_in_each_commands_help_parses(command: str) -> None:
     assert problem_of(f"holdfast {command} {EXAMPLES[command]}") is None
 
 
-def test_the_pages_show_what_this_looks_for() -> None:
-    """Else a change of how pages are written would leave nothing to check."""
+def test_extraction_finds_the_documented_command_lines() -> None:
+    """Otherwise a change to the pages' format would leave nothing to check."""
     assert {"runbook", "deploying", "rotate-secrets", "backup", "quick-start"} <= {
-        Path(page).stem for page in SHOWN
+        Path(page).stem for page in COMMAND_LINES
     }
-    assert sum(map(len, SHOWN.values())) > 100
+    assert sum(map(len, COMMAND_LINES.values())) > 100
 
 
 @pytest.mark.parametrize(
@@ -77,5 +84,5 @@ def test_the_pages_show_what_this_looks_for() -> None:
         "holdfast shop key revoke acme not-an-id --why …",
     ],
 )
-def test_a_line_that_nobody_can_give_is_found(line: str) -> None:
+def test_invalid_command_line_is_detected(line: str) -> None:
     assert problem_of(line) is not None

@@ -1,4 +1,4 @@
-"""docs/reference/commands.md lists every command, and each keeps to what the page promises of all."""
+"""docs/reference/commands.md lists every command, and each follows the conventions that the page states."""
 
 from pathlib import Path
 from typing import Any
@@ -10,8 +10,8 @@ from tools.commands_page import ROLES_PAGE, commands, with_roles, with_table
 
 PAGE = Path(__file__).parents[3] / "docs/reference/commands.md"
 
-# What prints one sentence about what it has done; everything else prints data and takes --json.
-TELLS_ONLY = {
+# These print only a status message; all other commands print data and take --json.
+WITHOUT_JSON = {
     "contract write",
     "database roles",
     "console",
@@ -63,7 +63,7 @@ def test_every_writing_command_declares_its_approval_policy() -> None:
 
 
 def test_commands_that_print_data_take_json() -> None:
-    assert {name for name, command in COMMANDS.items() if "--json" not in _options(command)} <= TELLS_ONLY
+    assert {name for name, command in COMMANDS.items() if "--json" not in _options(command)} <= WITHOUT_JSON
 
 
 def test_every_commands_help_shows_an_example(capsys) -> None:
@@ -77,7 +77,7 @@ def test_every_commands_help_shows_an_example(capsys) -> None:
     assert lacking == [], "give each an `example`"
 
 
-def test_commands_say_what_they_do() -> None:
+def test_every_command_and_option_has_help_text() -> None:
     assert [name for name, command in COMMANDS.items() if not command.help] == []
     assert [
         (name, parameter.name)
@@ -88,6 +88,8 @@ def test_commands_say_what_they_do() -> None:
 
 
 def test_commands_that_take_a_reason_also_take_an_operator() -> None:
-    told_why = {name: _options(command) for name, command in COMMANDS.items() if "--why" in _options(command)}
-    assert told_why
-    assert [name for name, options in told_why.items() if "--operator" not in options] == []
+    with_reason = {
+        name: _options(command) for name, command in COMMANDS.items() if "--why" in _options(command)
+    }
+    assert with_reason
+    assert [name for name, options in with_reason.items() if "--operator" not in options] == []

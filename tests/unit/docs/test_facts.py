@@ -26,7 +26,7 @@ def text_of(name: str) -> str:
 
 
 def supported() -> dict[str, str]:
-    """What README says that Holdfast runs on."""
+    """Return the supported versions that the README states."""
     rows = re.findall(r"^\| (\w+) \| ([\d.]+) or newer\b", text_of("README.md"), flags=re.MULTILINE)
     return dict(rows)
 
@@ -37,7 +37,7 @@ def test_the_pg_hba_example_admits_the_jobs_before_it_restricts_their_role() -> 
     assert set(users[: users.index("+holdfast_operator")]) == jobs
 
 
-def test_every_page_that_counts_the_invariants_counts_those_of_the_audit() -> None:
+def test_invariant_count_in_the_docs_matches_the_audit() -> None:
     count = len(CHECKS) + sum(isinstance(value, Check) for value in vars(verification).values())
     emitted = {
         f"{page.relative_to(CHECKOUT)}: {number}"
@@ -48,7 +48,7 @@ def test_every_page_that_counts_the_invariants_counts_those_of_the_audit() -> No
     assert emitted == set(), f"the audit has {count}"
 
 
-def test_readme_names_the_oldest_versions_that_the_code_takes() -> None:
+def test_readme_states_the_minimum_versions_that_the_code_accepts() -> None:
     assert supported() == {
         "Python": PROJECT["requires-python"].removeprefix(">="),
         "PostgreSQL": str(OLDEST_VERSION // 10_000),
@@ -56,11 +56,11 @@ def test_readme_names_the_oldest_versions_that_the_code_takes() -> None:
     }
 
 
-def test_readme_excepts_the_versions_of_rabbitmq_that_are_refused() -> None:
+def test_readme_lists_the_refused_rabbitmq_versions() -> None:
     assert f"or newer, except {' and '.join(REFUSED_RABBITMQ)};" in text_of("README.md")
 
 
-def test_another_page_links_to_each_page_of_the_manual() -> None:
+def test_every_manual_page_is_linked_from_another_page() -> None:
     """A reader of the checkout has no site navigation."""
     linked = {
         (page.parent / target).resolve()
@@ -71,7 +71,7 @@ def test_another_page_links_to_each_page_of_the_manual() -> None:
     assert [page for page in (CHECKOUT / "docs").rglob("*.md") if page not in linked] == []
 
 
-def test_the_licence_is_one_and_the_same_everywhere() -> None:
+def test_licence_is_the_same_everywhere() -> None:
     assert PROJECT["license"] == "Apache-2.0"
     assert "Apache License" in text_of("LICENSE")
     assert "Version 2.0, January 2004" in text_of("LICENSE")
@@ -104,8 +104,8 @@ def test_each_release_has_only_the_changelogs_three_parts_in_their_order() -> No
         assert headings == [part for part in parts if part in headings], release.splitlines()[0]
 
 
-def test_the_page_that_released_programs_name_leads_to_their_sections_of_the_changelog() -> None:
-    """The help of `provider correct` and the Python client's README sent their readers there."""
+def test_upgrade_notes_link_to_the_changelog_sections_that_old_releases_cite() -> None:
+    """Released versions of the `provider correct` help and the Python client's README point to that page."""
     anchors = re.findall(r"CHANGELOG\.md#([\w-]+)", text_of("docs/operate/upgrade-notes.md"))
     assert anchors == [
         "card-orders-that-were-charged-twice",
@@ -113,7 +113,7 @@ def test_the_page_that_released_programs_name_leads_to_their_sections_of_the_cha
     ]
 
 
-def test_the_comparison_of_filed_reports_keeps_the_columns_of_release_0_6() -> None:
+def test_changelog_command_reduces_a_seller_report_to_release_0_6_columns() -> None:
     [command] = re.findall(r"\$ (.+) now-2026.csv \| diff", text_of("CHANGELOG.md"))
     filed = ["shop", "seller", "year", "quarter", "currency", "orders"]
     filed += ["gross", "fees", "refunds", "clawbacks", "net"]

@@ -27,24 +27,28 @@ ASYNCAPI = asyncapi()
 
 
 def test_generated_files_are_up_to_date() -> None:
-    made = contract_files(REFERENCE)
-    kept = {name: (DOCS / name).read_text(encoding="utf-8") for name in made if (DOCS / name).exists()}
-    kept |= {
+    generated = contract_files(REFERENCE)
+    committed = {
+        name: (DOCS / name).read_text(encoding="utf-8") for name in generated if (DOCS / name).exists()
+    }
+    committed |= {
         f"{kind}/{path.name}": path.read_text(encoding="utf-8")
         for kind in ("schemas", "examples")
         for path in (DOCS / kind).glob("*")
     }
-    differing = sorted(name for name in made.keys() | kept.keys() if made.get(name) != kept.get(name))
+    differing = sorted(
+        name for name in generated.keys() | committed.keys() if generated.get(name) != committed.get(name)
+    )
     assert differing == [], "run `make contract` and commit what it writes"
 
 
-def test_asyncapi_document_is_one_by_the_specifications_own_schema() -> None:
+def test_asyncapi_document_validates_against_the_official_schema() -> None:
     """The schema is https://github.com/asyncapi/spec-json-schemas, version 3.0.0 (Apache-2.0)."""
     schema = json.loads((Path(__file__).parent / "asyncapi-3.0.0.json").read_text(encoding="utf-8"))
     Draft7Validator(schema).validate(asyncapi())
 
 
-def test_examples_as_they_travel_are_signed_by_the_key_beside_them() -> None:
+def test_example_messages_verify_with_the_example_key() -> None:
     [jwk] = json.loads((DOCS / "examples" / "keys.json").read_text())["keys"]
     key = VerifyingKey("test-only", Scheme.ED25519, frozenset(), base64.urlsafe_b64decode(jwk["x"] + "="))
     for type_ in TYPES:
@@ -63,7 +67,7 @@ def test_examples_as_they_travel_are_signed_by_the_key_beside_them() -> None:
         assert json.loads(body) == example_event(type_)
 
 
-def test_every_event_has_an_example_and_every_inbound_one_its_rules() -> None:
+def test_every_event_has_an_example_and_inbound_events_have_documented_rules() -> None:
     assert set(EXAMPLES) == set(TYPES), "write one in schemas/examples.py"
     assert set(SEALED_EXAMPLES) == set(SEALED)
     assert set(RULES_IN_WORDS) == set(INBOUND), "say in schemas/json_schemas.py what no schema can"
@@ -86,7 +90,7 @@ def test_outbound_samples_can_be_deduplicated_and_ordered() -> None:
         assert numbers == sorted(set(numbers))
 
 
-def test_every_example_detail_is_a_text_that_the_product_sends() -> None:
+def test_every_example_detail_text_exists_in_the_source() -> None:
     sent = {
         text
         for path, tree in sources().items()
@@ -105,7 +109,7 @@ def test_every_example_detail_is_a_text_that_the_product_sends() -> None:
 
 
 @pytest.mark.parametrize("type_", TYPES)
-def test_example_fits_its_schema_and_its_model(type_: str) -> None:
+def test_example_matches_its_schema_and_its_model(type_: str) -> None:
     schema = event_schema(type_)
     Draft202012Validator.check_schema(schema)
     Draft202012Validator(schema).validate(example_event(type_))
@@ -116,7 +120,7 @@ def test_example_fits_its_schema_and_its_model(type_: str) -> None:
 
 
 @pytest.mark.parametrize("type_", SEALED)
-def test_sealed_example_fits_its_schema_and_its_model(type_: str) -> None:
+def test_encrypted_example_matches_its_schema_and_its_model(type_: str) -> None:
     schema = sealed_schema(type_)
     Draft202012Validator.check_schema(schema)
     Draft202012Validator(schema).validate(SEALED_EXAMPLES[type_])
@@ -125,23 +129,23 @@ def test_sealed_example_fits_its_schema_and_its_model(type_: str) -> None:
 
 @pytest.mark.parametrize("type_", INBOUND)
 def test_schema_refuses_what_the_model_refuses(type_: str) -> None:
-    """A missing field, a null, an unknown field and a value of the wrong kind, one field after the other."""
+    """Tries an unknown field, and for each field its absence, a null and a value of the wrong type."""
     validator = Draft202012Validator(event_schema(type_))
     required = {name for name, field in INBOUND[type_].model_fields.items() if field.is_required()}
-    spoilt: list[dict[str, Any]] = [EXAMPLES[type_] | {"surprise": 1}]
+    invalid: list[dict[str, Any]] = [EXAMPLES[type_] | {"surprise": 1}]
     for name in EXAMPLES[type_]:
         # A bank's reference may be empty.
         empty = () if (type_[:5], name) == ("bank.", "bank_reference") else ("",)
-        spoilt += [EXAMPLES[type_] | {name: value} for value in (None, True, {}, *empty)]
+        invalid += [EXAMPLES[type_] | {name: value} for value in (None, True, {}, *empty)]
         if name in required:
-            spoilt.append({key: value for key, value in EXAMPLES[type_].items() if key != name})
-    for data in spoilt:
+            invalid.append({key: value for key, value in EXAMPLES[type_].items() if key != name})
+    for data in invalid:
         assert isinstance(validate_data(type_, copy.deepcopy(data)), InvalidData), data
         assert not validator.is_valid(example_event(type_) | {"data": data}), data
 
 
 @pytest.mark.parametrize("type_", OUTGOING)
-def test_reader_must_not_refuse_a_field_that_is_new(type_: str) -> None:
+def test_outgoing_schemas_accept_unknown_fields(type_: str) -> None:
     event = example_event(type_)
     grown = event | {"data": event["data"] | {"new_field": 1}, "newattribute": "x"}
     Draft202012Validator(event_schema(type_)).validate(grown)
@@ -157,7 +161,7 @@ def test_asyncapi_message_validates_like_the_json_schema(type_: str) -> None:
     assert not validator.is_valid(event | {"data": {}})
 
 
-def test_asyncapi_leads_nowhere_that_does_not_exist() -> None:
+def test_every_asyncapi_reference_resolves() -> None:
     for reference in re.findall(r'"\$ref": "([^"]+)"', json.dumps(ASYNCAPI)):
         found: Any = ASYNCAPI
         for part in reference.removeprefix("#/").split("/"):
@@ -176,15 +180,15 @@ def _shown_events() -> list[tuple[str, dict[str, Any]]]:
     return found
 
 
-SHOWN = _shown_events()
+DOCUMENTED_EVENTS = _shown_events()
 
 
-def test_pages_show_events() -> None:
-    assert len(SHOWN) > len(TYPES)
+def test_extraction_finds_the_events_in_the_docs() -> None:
+    assert len(DOCUMENTED_EVENTS) > len(TYPES)
 
 
-@pytest.mark.parametrize(("where", "event"), SHOWN, ids=[where for where, _ in SHOWN])
-def test_event_on_a_page_fits_its_schema(where: str, event: dict[str, Any]) -> None:
+@pytest.mark.parametrize(("where", "event"), DOCUMENTED_EVENTS, ids=[where for where, _ in DOCUMENTED_EVENTS])
+def test_documented_event_matches_its_schema(where: str, event: dict[str, Any]) -> None:
     assert where
     schema = event_schema(event["type"])
     if event["data"] == {}:  # shown for its envelope only

@@ -16,7 +16,7 @@ from workers.payout.withdrawals.terms import Conditions
 CHECKOUT = Path(__file__).parents[3]
 
 
-def test_each_reason_to_wait_is_listed_in_the_order_in_which_it_is_reported() -> None:
+def test_hold_wait_reasons_are_documented_in_order_of_precedence() -> None:
     page = (CHECKOUT / "docs/start/states.md").read_text(encoding="utf-8").split("## Why money waits")[1]
     listed = re.findall(r"^\| `(\w+)` \|", page, flags=re.MULTILINE)[1:]
     assert sorted(listed) == sorted(Why)
@@ -40,7 +40,7 @@ def test_each_reason_to_wait_is_listed_in_the_order_in_which_it_is_reported() ->
         assert why_hold_waits(backing, hold) == first
 
 
-def test_a_withdrawals_reasons_are_listed_in_the_order_in_which_they_are_reported() -> None:
+def test_withdrawal_reasons_are_documented_in_order_of_precedence() -> None:
     page = (CHECKOUT / "docs/reference/reasons.md").read_text(encoding="utf-8")
     listed = re.findall(r"`(\w+)`", page.split("| a withdrawal |")[1].splitlines()[0])
     assert listed
@@ -70,7 +70,7 @@ def test_a_withdrawals_reasons_are_listed_in_the_order_in_which_they_are_reporte
         assert decision.reason == first
 
 
-def test_signature_to_compare_with_is_right() -> None:
+def test_example_signature_in_the_amqp_guide_is_correct() -> None:
     page = (CHECKOUT / "docs/shops/amqp.md").read_text(encoding="utf-8")
     key = Ed25519PrivateKey.from_private_bytes(bytes([7]) * 32)
     assert "v1a," + base64.b64encode(key.sign(b"e-1.1764111600.{}")).decode() in page

@@ -16,7 +16,7 @@ from schemas.inbound import INBOUND
 
 _K = PostingKind
 # Posting kinds that only operators book, through `holdfast`.
-OF_OPERATORS = frozenset(
+OPERATOR_POSTING_KINDS = frozenset(
     {_K.PAYOUT_ADVANCED, _K.FEES_PAYOUT_RESERVED, _K.RECOVERED_PAYOUT_RESERVED}
     | {_K.OWN_MONEY_IN, _K.OWN_MONEY_OUT, _K.INCOME_BOOKED, _K.COST_BOOKED}
     | {_K.DIFFERENCE_RETURNED, _K.DIFFERENCE_BORNE, _K.DIFFERENCE_COST}
@@ -26,15 +26,17 @@ OF_OPERATORS = frozenset(
 )
 
 
-def test_every_kind_of_posting_and_event_is_somebodys() -> None:
-    """A kind that nobody is named for could be written by no worker."""
-    _, of_events = KINDS["inbox"]
-    assert {kind for kinds in of_events.values() for kind in kinds} == set(INBOUND)
-    for process, kinds in of_events.items():
+def test_every_posting_kind_and_event_type_is_granted_to_a_role() -> None:
+    """No worker could write a kind that is granted to no role."""
+    _, events_by_role = KINDS["inbox"]
+    assert {kind for kinds in events_by_role.values() for kind in kinds} == set(INBOUND)
+    for process, kinds in events_by_role.items():
         queues = WORKER_QUEUES[process.replace("_", "-")][0]
         assert set(kinds) == {type_ for queue in queues for type_ in WORK_QUEUES[queue]}
-    _, of_postings = KINDS["postings"]
-    assert {kind for kinds in of_postings.values() for kind in kinds} | OF_OPERATORS == set(PostingKind)
+    _, postings_by_role = KINDS["postings"]
+    assert {kind for kinds in postings_by_role.values() for kind in kinds} | OPERATOR_POSTING_KINDS == set(
+        PostingKind
+    )
 
 
 # Per role: the module that its process starts from, and its own package.
@@ -100,17 +102,17 @@ def _updates(definition: ast.stmt) -> Iterator[tuple[str, str]]:
     yield from _CORE_UPDATE.findall(ast.unparse(definition))
 
 
-def test_each_kind_of_posting_that_a_worker_names_is_one_that_its_role_may_write() -> None:
-    """Else its first one fails where each process has a login of its own, and nowhere else."""
-    _, of_postings = KINDS["postings"]
-    for process, allowed in of_postings.items():
+def test_workers_role_may_write_every_posting_kind_in_its_code() -> None:
+    """Otherwise the posting would fail only in installations where each process has its own login."""
+    _, postings_by_role = KINDS["postings"]
+    for process, allowed in postings_by_role.items():
         code = "\n".join(map(ast.unparse, _reached(process)))
         named = {PostingKind[name] for name in re.findall(r"PostingKind\.([A-Z_]+)", code)}
         assert bool(named) == bool(allowed), process
-        assert named - OF_OPERATORS <= set(allowed), process
+        assert named - OPERATOR_POSTING_KINDS <= set(allowed), process
 
 
-def test_each_column_that_a_worker_updates_is_one_that_its_role_may() -> None:
+def test_workers_role_may_update_every_column_that_its_code_updates() -> None:
     written = {
         (process, table, column)
         for process in _CODE
@@ -120,11 +122,10 @@ def test_each_column_that_a_worker_updates_is_one_that_its_role_may() -> None:
         for column in re.findall(r"(?:^|,)\s*(\w+)\s*=", changes)
         if column in metadata.tables[table].columns
     }
-    refused = {
-        (process, table, column)
-        for process, table, column in written
-        for allowed in [rights_of(process, narrowed=True).get(table, {}).get("u", ())]
-        if allowed is not None and column not in allowed
-    }
+    refused = set()
+    for process, table, column in written:
+        allowed = rights_of(process, narrowed=True).get(table, {}).get("u", ())
+        if allowed is not None and column not in allowed:
+            refused.add((process, table, column))
     assert len(written) > 50
     assert refused == set()

@@ -1,4 +1,4 @@
-"""The manual's numbered path can be followed from page to page, and takes the guide's shop to production."""
+"""The manual's numbered reading path links from page to page, and takes the guide's shop to production."""
 
 import re
 from itertools import pairwise
@@ -15,8 +15,8 @@ _STEPS = re.findall(r"(?m)^\| \d+ \|.*?\]\((.*?)\)", (DOCS / "index.md").read_te
 PAGES = [CHECKOUT / "README.md", *(DOCS / step for step in _STEPS[1:])]
 
 
-def find_command(words):
-    [command] = [command for command in read_set_up() if words in command]
+def find_command(phrase):
+    [command] = [command for command in read_set_up() if phrase in command]
     return command
 
 
@@ -27,26 +27,26 @@ def test_each_page_ends_with_a_link_to_the_next(page, next_page):
     assert next_page in [(page.parent / target).resolve() for target in targets]
 
 
-def test_the_path_leads_from_the_readme_to_a_closed_month():
+def test_reading_path_runs_from_the_readme_to_closing_a_month():
     assert "docs/index.md#the-path" in PAGES[0].read_text(encoding="utf-8")
     assert PAGES[-1] == DOCS / "finance/close-a-month.md"
 
 
-def test_going_live_creates_a_shop_that_gets_every_answer_by_webhook():
+def test_going_live_page_creates_a_shop_with_webhooks_for_all_events():
     command = find_command("shop create")
     for option in ("--api-url", "--page-url", "--webhook-url", f"--fee-bps {FEE_BPS}"):
         assert option in command
     assert "--facts-only" not in command
 
 
-def test_terms_page_ends_in_the_command_of_going_live():
+def test_terms_page_and_going_live_page_give_the_same_shop_options():
     page = DOCS / "shops/terms.md"
     assert page in PAGES
     [options] = re.findall(r"\$ holdfast shop create acme (.*)", page.read_text(encoding="utf-8"))
     assert options == " ".join(read_terms()).replace("=", " ")
 
 
-def test_the_path_links_to_keeping_books():
+def test_reading_path_links_to_the_bookkeeping_page():
     assert any("books.md)" in page.read_text(encoding="utf-8") for page in PAGES)
 
 
@@ -56,7 +56,7 @@ def test_the_providers_account_is_not_the_client_account():
     assert payer_account not in find_command("bank account add")
 
 
-def test_going_live_writes_the_files_that_the_fetching_unit_reads():
+def test_going_live_page_writes_the_files_that_the_fetch_unit_reads():
     provider = re.search(r"provider add (\S+)", find_command("provider add"))[1]
     unit = (CHECKOUT / "holdfast/deploy/files/systemd/holdfast-fetch@.service.j2").read_text(encoding="utf-8")
     files = re.findall(r"(?m)^\w+=.*\{\{ host.folder }}/(\S*%i\S*)$", unit)
@@ -66,14 +66,14 @@ def test_going_live_writes_the_files_that_the_fetching_unit_reads():
     assert find_command(f"enable --now holdfast-fetch@{provider}.timer")
 
 
-def test_the_machine_tests_replace_every_editor_and_outside_host_of_the_page():
-    """They are too slow for CI, and would notice an edited page only much later."""
+def test_machine_tests_substitute_every_editor_call_and_placeholder_of_the_page():
+    """The machine tests are too slow for CI, and would notice an edited page only much later."""
     typed = "\n".join(map(RootShell(machine=None).fill_in, read_set_up()))
     assert re.findall(r"nano \S+|\S*example\.com\S*|SHOP_PUBLIC_KEY|ENTRY", typed) == []
     assert "--url http://127.0.0.1" in typed
     assert "--unpaid-days 0" in typed
-    for words in ("book funding", "shop deposit"):
-        show, _propose, approve = read_booking(words)
+    for phrase in ("book funding", "shop deposit"):
+        show, _propose, approve = read_booking(phrase)
         assert show.endswith("suspense list")
         assert approve.endswith("proposal approve N")
 

@@ -31,7 +31,7 @@ def test_every_key_is_listed_with_its_default(section):
             assert TypeAdapter(field.annotation).validate_python(written) == field.default, key
 
 
-def test_each_suggested_rclone_command_copies_a_file_of_unchanged_size():
+def test_suggested_rclone_commands_copy_a_file_even_if_its_size_is_unchanged():
     """A `started` record can be as long as the `not_started` one that it replaces."""
     with pytest.raises(ValueError, match="rclone") as refusal:
         TypeAdapter(profile.Folders.model_fields["copy_command"].annotation).validate_python(["true"])

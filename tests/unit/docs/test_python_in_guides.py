@@ -1,4 +1,4 @@
-"""The Python that shops copy passes mypy, and the handler's test passes on the samples."""
+"""The guides' Python snippets pass mypy, and their example test passes on the sample events."""
 
 import shutil
 import subprocess
@@ -12,7 +12,7 @@ from tests.workflow_support.system import CHECKOUT
 _GUIDES = CHECKOUT / "docs/shops"
 
 
-def test_the_handlers_test_passes(tmp_path, monkeypatch):
+def test_example_test_in_the_guide_passes_on_the_sample_events(tmp_path, monkeypatch):
     (tmp_path / "samples").symlink_to(CHECKOUT / "docs/examples")
     monkeypatch.chdir(tmp_path)
     [block] = python_blocks(_GUIDES / "test.md")

@@ -47,19 +47,19 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def test_the_site_fetches_nothing_from_elsewhere_and_searches_from_a_folder(site: Path) -> None:
-    made = (site / "index.html").read_text(encoding="utf-8")
-    loaded = re.findall(r"<(?:script|link|img)[^>]+(?:src|href)=\"?(https?://[^\s\">]+)", made)
+def test_site_loads_no_external_resources_and_can_search_offline(site: Path) -> None:
+    index_page = (site / "index.html").read_text(encoding="utf-8")
+    loaded = re.findall(r"<(?:script|link|img)[^>]+(?:src|href)=\"?(https?://[^\s\">]+)", index_page)
     assert loaded == []
-    assert "iframe-worker" in made
+    assert "iframe-worker" in index_page
     assert (site / "search" / "search_index.js").is_file()
 
 
-def test_the_site_has_pages_and_no_programs(site: Path) -> None:
+def test_site_contains_no_python_files(site: Path) -> None:
     assert [path.name for path in site.rglob("*") if path.name == "__pycache__" or path.suffix == ".py"] == []
 
 
-def test_the_copy_button_copies_commands_and_not_what_they_print(site: Path) -> None:
+def test_copy_button_copies_commands_without_their_output(site: Path) -> None:
     pages = "".join(
         (site / name).read_text("utf-8")
         for name in ("start/quick-start.html", "shops/connect-with-http.html")

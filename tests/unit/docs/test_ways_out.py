@@ -1,4 +1,4 @@
-"""The runbook's table of ways out has every state and reason for waiting, each with commands that end it."""
+"""The runbook's table lists every state and reason for waiting, each with the commands that resolve it."""
 
 import re
 from pathlib import Path
@@ -35,19 +35,19 @@ def rows():
 
 
 def test_the_table_has_each_state_and_reason_once():
-    listed = sorted((of, name) for of, name, _ in rows())
-    assert listed == sorted((of, name) for of, names in NAMES.items() for name in names)
+    listed = sorted((subject, name) for subject, name, _ in rows())
+    assert listed == sorted((subject, name) for subject, names in NAMES.items() for name in names)
 
 
-def test_each_wait_names_commands_that_exist():
+def test_each_non_final_state_lists_existing_commands_that_resolve_it():
     holdfast = typer.main.get_command(cli.build_app())
-    for of, name, end in rows():
+    for subject, name, end in rows():
         commands = [span.split() for span in re.findall(r"`([^`]+)`", end) if " " in span]
-        is_final = name in FINAL.get(of, ())
-        assert end.startswith("final") == is_final, (of, name)
-        assert bool(commands) == (not is_final), (of, name)
-        for words in commands:
+        is_final = name in FINAL.get(subject, ())
+        assert end.startswith("final") == is_final, (subject, name)
+        assert bool(commands) == (not is_final), (subject, name)
+        for arguments in commands:
             command = holdfast
-            for word in words:
-                command = command.commands[word]
-            assert not hasattr(command, "commands"), words
+            for argument in arguments:
+                command = command.commands[argument]
+            assert not hasattr(command, "commands"), arguments
