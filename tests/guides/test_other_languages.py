@@ -53,7 +53,7 @@ def test_go_example_connects_pays_enrols_and_withdraws(system: System, tmp_path:
 def test_broker_with_an_untrusted_certificate_gets_no_password(
     system: System, tmp_path: Path, program: list[str]
 ) -> None:
-    """Their libraries would speak plainly, or trust anybody, unless told otherwise."""
+    """By default, their libraries would connect without TLS, or accept any certificate."""
     client = Client(system, tmp_path, program)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*ThrowawayCa(tmp_path, "nobody").issue("127.0.0.1"))

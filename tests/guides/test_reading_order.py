@@ -98,7 +98,7 @@ def read_guide(pages, port):
 
 
 @pytest.mark.timeout(600)
-def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, monkeypatch):
+def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monkeypatch):
     (_, to_the_payout), (_, script), (_, by_card) = _BLOCK.findall(sections("README.md")["Try it"])
     up, *to_the_payout = _COMMAND.findall(to_the_payout)
     by_card = _COMMAND.findall(by_card)

@@ -55,7 +55,7 @@ class Order:
 
 
 class Webshop:
-    """This stands in for the example's publisher, and hands its consumer the engine's events."""
+    """Stands in for the example's publisher, and passes the engine's events to the example's consumer."""
 
     def __init__(self, harness):
         self.harness = harness
@@ -154,7 +154,7 @@ class Webshop:
             return db.execute(table.select().order_by(*table.primary_key)).all()
 
     def balances(self):
-        """Return each seller's held money, and the released less their debt. The shop's books must agree."""
+        """Return each seller's held money, and released money less debt. The shop's books must agree."""
         with self.harness.engine.connect() as connection:
             true = read_seller_balances(connection, self.holdfast.id)
         entries = database.entries.c
@@ -166,7 +166,7 @@ class Webshop:
         }
         return {balance.seller_id: (balance.held, balance.available - balance.owed) for balance in true}
 
-    def of(self, order):
+    def balances_of(self, order):
         balances = self.balances()
         return balances[order.seller("A")], balances[order.seller("B")]
 

@@ -1,4 +1,4 @@
-"""Who ends with the money in a shop that has the terms of going live, on a clock that the test steps."""
+"""Who gets the money in a shop with the going-live page's terms, on a clock that the test steps."""
 
 import logging
 import re
@@ -76,7 +76,7 @@ def alerts(caplog):
     return [record.getMessage() for record in caplog.records if record.levelno == logging.CRITICAL]
 
 
-def test_buyer_can_object_to_a_parcel_that_takes_ten_days(shop, order, go_to_day):
+def test_buyer_can_still_dispute_a_parcel_that_took_ten_days(shop, order, go_to_day):
     pay(shop, order)
     go_to_day(10)
     confirm(shop, order, "A", "carrier")
@@ -85,7 +85,7 @@ def test_buyer_can_object_to_a_parcel_that_takes_ten_days(shop, order, go_to_day
     get_money_back_from_a(shop, order)
     assert shop.ships(order) == "B"
     go_to_day(18)
-    assert shop.of(order) == (REFUNDED, B_PAID)
+    assert shop.balances_of(order) == (REFUNDED, B_PAID)
 
 
 def test_delivery_starts_only_its_own_sellers_period(shop, order, go_to_day):
@@ -93,27 +93,27 @@ def test_delivery_starts_only_its_own_sellers_period(shop, order, go_to_day):
     assert confirm(shop, order, "A", "carrier").json() == {"holdfast": "pending"}
     assert confirm(shop, order, "A", "buyer").json() == {"holdfast": "accepted"}
     go_to_day(7)
-    assert shop.of(order) == (A_PAID, B_HELD)
+    assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 
-def test_sellers_own_click_does_not_start_the_period(shop, order, go_to_day):
+def test_delivery_confirmed_by_the_seller_does_not_start_the_protection_period(shop, order, go_to_day):
     pay(shop, order)
     response = confirm(shop, order, "A", "seller")
     go_to_day(36)
-    assert shop.of(order) == (A_HELD, B_HELD)
+    assert shop.balances_of(order) == (A_HELD, B_HELD)
     assert response.status_code == 400
     go_to_day(37)
-    assert shop.of(order) == (A_PAID, B_PAID)
+    assert shop.balances_of(order) == (A_PAID, B_PAID)
 
 
-def test_delivery_before_a_late_transfer_counts_from_the_funding(shop, order, go_to_day):
+def test_protection_period_starts_at_funding_if_delivery_came_first(shop, order, go_to_day):
     confirm(shop, order, "A", "carrier")
     go_to_day(8)
     pay(shop, order)
     go_to_day(14)
-    assert shop.of(order) == (A_HELD, B_HELD)
+    assert shop.balances_of(order) == (A_HELD, B_HELD)
     go_to_day(15)
-    assert shop.of(order) == (A_PAID, B_HELD)
+    assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 
 def test_card_orders_delivery_does_not_wait_for_the_settlement(shop, go_to_day):
@@ -123,7 +123,7 @@ def test_card_orders_delivery_does_not_wait_for_the_settlement(shop, go_to_day):
     go_to_day(5)
     shop.report([order], "payment", 10_000)
     go_to_day(7)
-    assert shop.of(order) == (A_PAID, B_HELD)
+    assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 
 def test_trial_order_is_released_three_days_after_its_delivery(shop, go_to_day):
@@ -134,7 +134,7 @@ def test_trial_order_is_released_three_days_after_its_delivery(shop, go_to_day):
     pay(shop, order)
     confirm(shop, order, "A", "buyer")
     go_to_day(3)
-    assert shop.of(order) == (A_PAID, B_HELD)
+    assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 
 def test_refund_waits_in_the_outbox_for_its_orders_answer(shop, monkeypatch):
@@ -152,7 +152,7 @@ def test_refund_waits_in_the_outbox_for_its_orders_answer(shop, monkeypatch):
     with patch.object(shop, "publish", lose_the_order):
         outbox.publish_due(shop.engine, shop)
     shop.exchange()
-    assert shop.of(order) == (REFUNDED, B_HELD)
+    assert shop.balances_of(order) == (REFUNDED, B_HELD)
 
 
 def test_dispute_is_sent_although_its_orders_answer_is_stuck(shop):
@@ -189,7 +189,7 @@ def test_complaint_in_any_wording_keeps_the_sellers_money_held(shop, order, go_t
     shop.complain(order, "A", reason)
     shop.exchange()
     go_to_day(37)
-    assert shop.of(order) == (A_HELD, B_PAID)
+    assert shop.balances_of(order) == (A_HELD, B_PAID)
 
 
 def test_invalid_dispute_raises_an_alert_while_the_money_is_held(shop, order, caplog):
@@ -199,4 +199,4 @@ def test_invalid_dispute_raises_an_alert_while_the_money_is_held(shop, order, ca
         shop.exchange()
     [alert] = alerts(caplog)
     assert re.search(f"{order.id}.*invalid_data", alert)
-    assert shop.of(order) == (A_HELD, B_HELD)
+    assert shop.balances_of(order) == (A_HELD, B_HELD)

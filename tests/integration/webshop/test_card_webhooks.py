@@ -110,7 +110,10 @@ def runs_of(story):
 
 
 def deliver_webhooks(shop, runs):
-    """Staff name A as soon as they can. At the end, the provider repeats its first delivery."""
+    """
+    Staff assign each case to seller A as soon as they can. At the end, the provider repeats its first
+    webhook.
+    """
     for step in range(len(runs[0].delivery)):
         for run in runs:
             for day, webhook in (run.delivery * (step == 0)) if run.is_burst else [run.delivery[step]]:
@@ -129,7 +132,7 @@ def assert_b_has_lost_nothing(shop, runs):
 
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
-def test_only_the_seller_of_the_item_bears_what_its_buyer_gets_back(shop, story):
+def test_only_the_items_seller_bears_a_card_refund_or_chargeback(shop, story):
     runs = runs_of(story)
     shop.sell(*runs)
     shop.release(*(run for run in runs if run.is_released))
@@ -161,7 +164,7 @@ def test_only_the_seller_of_the_item_bears_what_its_buyer_gets_back(shop, story)
 
 @dataclass(frozen=True)
 class TwoCases:
-    """Each webhook has the sellers that staff name when it comes. `keep` is A's, B's and the shop's."""
+    """Each webhook has the sellers to whom staff assign it. `keep` is what A, B and the shop end with."""
 
     webhooks: list
     deducted: dict
@@ -228,7 +231,7 @@ TWO_CASES = {
 
 @pytest.mark.release
 @pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
-def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
+def test_two_cases_on_one_payment_end_alike_in_any_sequence(shop, story):
     steps = [*range(len(story.webhooks)), "release", "report"]
     runs = [Run(delivery=delivery) for delivery in permutations(steps)]
     shop.holdfast.deposit(deposit := 10_000 * len(runs))
@@ -246,7 +249,7 @@ def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
 
     a, b, own = story.keep
     balances = shop.balances()
-    ships = "A" * bool(a) + "B" * bool(b)
+    ships = ("A" if a else "") + ("B" if b else "")
     ends = {run.delivery: (*(balances[run.seller(name)] for name in "AB"), shop.ships(run)) for run in runs}
     assert {steps: end for steps, end in ends.items() if end != ((0, a), (0, b), ships)} == {}
     money = shop.holdfast.balances()
@@ -254,7 +257,7 @@ def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
     assert {row.answer for row in shop.rows(database.outbox)} == {"accepted"}
 
 
-def test_only_the_parts_that_the_buyer_still_pays_for_ship(shop):
+def test_only_items_that_remain_paid_for_are_shipped(shop):
     due = {
         (): "AB",
         (replace(REFUNDED, amount=10_000),): "",
@@ -283,7 +286,7 @@ def test_only_the_parts_that_the_buyer_still_pays_for_ship(shop):
     assert len(shop.rows(database.shipments)) == 2 * len(runs)
 
 
-def test_a_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
+def test_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
     shop.sell(order := Order())
     shop.complain(order, "A")
     shop.exchange()
@@ -291,15 +294,15 @@ def test_a_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
     shop.deliver(order, replace(LOST, amount=4_000))
     shop.exchange()
     shop.report([order], "chargeback", -4_000)
-    assert shop.of(order) == ((3_600, 0), (2_400, 0))
+    assert shop.balances_of(order) == ((3_600, 0), (2_400, 0))
     shop.put(order, f"cases/{order.id}-1", B)
     shop.exchange()
     shop.release(order)
-    assert shop.of(order) == ((0, 5_400), (0, 0))
+    assert shop.balances_of(order) == ((0, 5_400), (0, 0))
     assert shop.ships(order) == "A"
 
 
-def test_a_refund_counts_although_the_providers_name_is_mistyped(shop):
+def test_refund_stops_shipping_even_if_the_provider_name_is_mistyped(shop):
     early = Order()
     late = Order()
     shop.sell(late)
@@ -311,7 +314,7 @@ def test_a_refund_counts_although_the_providers_name_is_mistyped(shop):
         assert {row.send_at for row in shop.rows(database.outbox)} == {None}
         shop.sell(early)
     shop.release(early, late)
-    assert [(shop.ships(order), shop.of(order)) for order in (early, late)] == [
+    assert [(shop.ships(order), shop.balances_of(order)) for order in (early, late)] == [
         ("", ((6_000, 0), (4_000, 0)))
     ] * 2
 
@@ -333,7 +336,7 @@ def test_nothing_ships_until_a_rejected_notice_is_accepted(shop):
     assert shop.ships(order) == ""
 
 
-def test_a_notice_that_its_order_overtakes_still_stops_the_parcels(shop):
+def test_refund_notice_stops_shipping_even_if_its_order_is_published_first(shop):
     shop.deliver(order := Order(), replace(REFUNDED, amount=10_000))
     # Its publication has failed, and its lease has yet to end.
     with shop.engine.begin() as db:
@@ -343,7 +346,7 @@ def test_a_notice_that_its_order_overtakes_still_stops_the_parcels(shop):
     assert shop.ships(order) == ""
 
 
-def test_after_a_failed_capture_an_order_ships_only_once_it_is_funded(shop):
+def test_order_with_a_failed_capture_ships_only_once_funded(shop):
     early, refused, captured = orders = [Order() for _ in range(3)]
     shop.deliver(early, Adyen("CAPTURE_FAILED"))
     shop.check_out(*orders)
@@ -355,18 +358,18 @@ def test_after_a_failed_capture_an_order_ships_only_once_it_is_funded(shop):
     assert [shop.ships(order) for order in orders] == ["AB"] * 3
 
 
-def test_staff_name_a_cases_sellers_and_can_change_their_mind(shop):
+def test_staff_can_assign_and_reassign_a_card_case_to_sellers(shop):
     order = Order()
     for _ in range(2):
         shop.deliver(order, replace(REFUNDED, amount=2_000))
     shop.exchange()
     shop.sell(order)
     shop.report([order], "refund", -2_000)
-    assert shop.of(order) == ((4_800, 0), (3_200, 0))
+    assert shop.balances_of(order) == ((4_800, 0), (3_200, 0))
     for name, held in [("A", (4_000, 4_000)), ("B", (6_000, 2_000)), ("A", (4_000, 4_000))]:
         shop.put(order, f"cases/{order.id}-1", {name: 2_000})
         shop.exchange()
-        assert shop.of(order) == tuple((minor, 0) for minor in held)
+        assert shop.balances_of(order) == tuple((minor, 0) for minor in held)
 
 
 def test_staff_can_correct_a_division_among_the_same_sellers(shop):
@@ -377,7 +380,7 @@ def test_staff_can_correct_a_division_among_the_same_sellers(shop):
         shop.exchange()
     shop.report([order], "chargeback", -5_000)
     shop.release(order)
-    assert shop.of(order) == ((0, 4_500), (0, 0))
+    assert shop.balances_of(order) == ((0, 4_500), (0, 0))
     assert shop.ships(order) == "A"
 
 
@@ -401,7 +404,7 @@ def test_a_reversal_before_the_capture_cancels_the_order(shop):
     assert shop.ships(early[0]) == shop.ships(late[0]) == ""
 
 
-def test_a_refund_names_its_seller_and_its_webhook_costs_nobody_more(shop):
+def test_declared_refund_and_its_webhook_debit_the_seller_only_once(shop):
     shop.check_out(order := Order())
     shop.exchange()
     shop.put(order, "refunds/r-1", B)
@@ -412,18 +415,18 @@ def test_a_refund_names_its_seller_and_its_webhook_costs_nobody_more(shop):
     shop.report([order], "payment", 10_000)
     shop.report([order], "refund", -4_000)
     shop.release(order)
-    assert shop.of(order) == ((0, 5_400), (0, 0))
+    assert shop.balances_of(order) == ((0, 5_400), (0, 0))
     assert shop.ships(order) == "A"
 
 
-def test_a_complaint_keeps_the_money_from_its_seller_until_staff_resolve_it(shop):
+def test_complaint_freezes_the_sellers_money_until_staff_resolve_it(shop):
     shop.check_out(order := Order(), by_card=False)
     shop.exchange()
     shop.holdfast.entry(10_000, order.id)
     shop.complain(order, "A")
     shop.exchange()
     shop.release(order)
-    assert shop.of(order) == ((6_000, 0), (0, 3_600))
+    assert shop.balances_of(order) == ((6_000, 0), (0, 3_600))
     assert shop.ships(order) == "B"
     shop.put(order, "complaints/A/resolution", {"A": 6_001})
     shop.exchange()
@@ -438,11 +441,11 @@ def test_a_complaint_keeps_the_money_from_its_seller_until_staff_resolve_it(shop
         db.execute(database.outbox.update().filter_by(answer=None).values(send_at=0))
     shop.exchange()
     shop.release(order)
-    assert shop.of(order) == ((0, 3_600), (0, 3_600))
+    assert shop.balances_of(order) == ((0, 3_600), (0, 3_600))
     assert shop.ships(order) == "AB"
 
 
-def test_a_transfer_ships_only_while_it_is_funded_and_is_listed_once(shop):
+def test_transfer_order_ships_only_while_funded_and_is_listed_once(shop):
     shop.check_out(order := Order(), by_card=False)
     shop.exchange()
     assert shop.ships(order) == ""
@@ -459,10 +462,10 @@ def test_a_transfer_ships_only_while_it_is_funded_and_is_listed_once(shop):
     assert [row.is_sent for row in shop.rows(database.shipments)] == [True, False]
 
 
-def test_the_books_count_a_withdrawal_once_whatever_the_order_of_its_events(shop):
+def test_shops_books_count_a_withdrawal_once_despite_reordered_events(shop):
     shop.sell(order := Order())
     shop.holdfast.enrol(order.seller("A"))
     shop.release(order)
     shop.holdfast.pay_out(order.seller("A"), 5_000)
     shop.exchange()
-    assert shop.of(order) == ((0, 400), (0, 3_600))
+    assert shop.balances_of(order) == ((0, 400), (0, 3_600))

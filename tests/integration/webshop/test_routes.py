@@ -40,7 +40,7 @@ def rows(http, table):
         return db.execute(table.select()).all()
 
 
-def test_a_repeated_checkout_orders_once_and_a_changed_one_is_refused(http):
+def test_repeated_checkout_is_idempotent_and_a_changed_one_is_refused(http):
     first, again = (http.post("/orders", json=CART).json() for _ in range(2))
     [event] = rows(http, database.outbox)
     reference = event.data["bank_reference"]
@@ -52,7 +52,7 @@ def test_a_repeated_checkout_orders_once_and_a_changed_one_is_refused(http):
     assert "splits.A" in bad.text
 
 
-def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
+def test_invalid_order_request_is_refused_and_sends_nothing(http):
     http.post("/orders", json=CART).raise_for_status()
     with http.app.state.engine.begin() as db:
         outbox.record_answer(db, rows(http, database.outbox)[0].event_id, None, answered_at=0)
@@ -141,7 +141,7 @@ def test_an_old_signature_of_stripe_is_refused(http, monkeypatch):
 
 
 @pytest.mark.parametrize("event_type", ["v1.charge.dispute.created", "v1.payment_intent.canceled"])
-def test_a_thin_event_is_refused_with_its_cause(http, monkeypatch, event_type):
+def test_thin_stripe_event_is_refused_with_an_explanation(http, monkeypatch, event_type):
     monkeypatch.setenv("STRIPE_WEBHOOK_SECRET", SECRET)
     assert ThinStripe(event_type).post(http, "pay1", secret="decaf0").status_code == 401
     response = ThinStripe(event_type).post(http, "pay1")

@@ -52,9 +52,7 @@ class Broker:
         self.published.append(data["order_id"])
 
 
-def test_an_event_that_cannot_be_published_is_logged_and_retried_and_stops_no_other(
-    engine, caplog, monkeypatch
-):
+def test_unpublishable_event_is_logged_and_retried_without_blocking_others(engine, caplog, monkeypatch):
     monkeypatch.setattr(outbox, "LEASE_SECONDS", 0)
     for id_ in "abcde":
         commit(engine, outbox.send_once, id_, "order.cancelled", id_, {"order_id": id_})
@@ -80,7 +78,7 @@ class RestoredHoldfast:
         return Event({"time": TIME})
 
 
-def test_resend_follows_the_order_of_the_answers_and_leaves_out_older_and_rejected_events(engine):
+def test_resend_follows_answer_order_and_skips_older_and_rejected_events(engine):
     answers = {
         "open": None,
         "late": (None, 30),
@@ -115,7 +113,7 @@ def test_resend_sends_an_unanswered_order_before_its_refund(engine):
     assert [event.type for event in events] == ["order.paid", "refund.requested"]
 
 
-def test_delivery_that_is_confirmed_during_the_funding_is_reported(engine):
+def test_delivery_confirmed_concurrently_with_funding_is_reported(engine):
     commit(engine, place_order, CART.model_copy(update={"card": None}), "REF")
     funded = Event({"id": "e-1", "type": "order.funded", "data": {"order_id": "o-1"}})
     confirmation = deliveries.Confirmation(confirmed_by="buyer")
@@ -125,7 +123,7 @@ def test_delivery_that_is_confirmed_during_the_funding_is_reported(engine):
     assert commit(engine, outbox.find_event, "order.delivered", "o-1:A")
 
 
-def test_a_cancellation_during_its_orders_answer_is_not_lost(engine):
+def test_cancellation_concurrent_with_the_orders_answer_is_not_lost(engine):
     commit(engine, place_order, CART, "REF")
     held = {"order_id": "o-1", "event_id": commit(engine, outbox.find_event, "order.paid", "o-1").event_id}
     answer = Event({"id": "e-1", "type": "order.held", "time": TIME, "data": held | {"holds": []}})
@@ -135,7 +133,7 @@ def test_a_cancellation_during_its_orders_answer_is_not_lost(engine):
     assert commit(engine, outbox.find_event, "order.cancelled", "o-1")
 
 
-def test_two_first_webhooks_of_a_case_are_both_stored(engine):
+def test_concurrent_first_webhooks_of_a_case_are_both_stored(engine):
     notices = [
         stripe_notice(Stripe("charge.dispute.updated", status).body("pi", 1), provider="p")
         for status in ("needs_response", "won")

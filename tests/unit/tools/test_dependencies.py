@@ -19,7 +19,7 @@ def report(*packages: object) -> str:
     return json.dumps({"dependencies": packages, "fixes": []})
 
 
-def test_packages_without_known_weaknesses_pass() -> None:
+def test_packages_without_known_vulnerabilities_pass() -> None:
     lines, exit_code = format_verdict(LOCK, parse_report(report(CLEAN, CLEAN)), required=True)
     assert len(lines) == 1
     assert exit_code == 0
@@ -32,9 +32,9 @@ def test_known_vulnerability_fails_and_names_the_fix() -> None:
     assert lines[1:] == ["weak 1.3.2: CVE-1, fixed in 2.0"]
 
 
-@pytest.mark.parametrize("said", ["", "Traceback", report(UNKNOWN), report(CLEAN, UNKNOWN), report(), "[]"])
-def test_unreachable_index_is_reported_and_fails_where_required(said: str) -> None:
-    verdict = parse_report(said)
+@pytest.mark.parametrize("output", ["", "Traceback", report(UNKNOWN), report(CLEAN, UNKNOWN), report(), "[]"])
+def test_unreachable_index_is_reported_and_fails_a_required_audit(output: str) -> None:
+    verdict = parse_report(output)
     assert not verdict.complete
     lines, exit_code = format_verdict(LOCK, verdict, required=False)
     assert "NOT AUDITED" in lines[0]
@@ -42,11 +42,11 @@ def test_unreachable_index_is_reported_and_fails_where_required(said: str) -> No
     assert format_verdict(LOCK, verdict, required=True)[1] == 1
 
 
-def test_nothing_audited_is_no_pass() -> None:
+def test_audit_of_no_packages_is_incomplete() -> None:
     assert not Verdict((), 0, ()).complete
 
 
-def test_what_the_image_installs_is_audited_as_well(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_production_lock_is_audited_too(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
     def answer(lock: Path) -> str:
@@ -62,12 +62,12 @@ def test_what_the_image_installs_is_audited_as_well(monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize(
     ("codes", "exit_code"), [([0, 0], 0), ([0, 2], 2), ([2, 1], 1), ([1, 0], 1), ([], 2)]
 )
-def test_the_worst_verdict_counts(codes: list[int], exit_code: int) -> None:
+def test_exit_code_is_that_of_the_worst_result(codes: list[int], exit_code: int) -> None:
     assert worst(codes) == exit_code
 
 
 def test_all_locks_agree_on_each_version() -> None:
-    """They share one environment: `make test` could not follow `make bench` else."""
+    """They share one environment; otherwise `make test` could not follow `make bench`."""
     locks = "".join(lock.read_text() for lock in Path(__file__).parents[3].glob("requirements/*.lock"))
     pins = {line.split()[0] for line in locks.splitlines() if "==" in line}
     names = [pin.partition("==")[0] for pin in pins]

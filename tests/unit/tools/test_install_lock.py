@@ -24,7 +24,7 @@ exit "${UV_STATUS:-0}"
 
 @pytest.fixture
 def install(tmp_path):
-    """Return a function that runs the script, and returns the words of each attempt to install the lock."""
+    """Return a function that runs the script, and returns the arguments of each installation attempt."""
     (tmp_path / "bin").mkdir()
     for name, text in (("python", PYTHON), ("uv", UV)):
         (tmp_path / "bin" / name).write_text(text)
@@ -63,6 +63,6 @@ def test_pip_installs_the_lock_where_uv_cannot(install, variables, installers):
     assert [call[0] for call in install(**variables)] == installers
 
 
-def test_set_up_fails_if_both_installers_do(install):
+def test_setup_fails_if_both_uv_and_pip_fail(install):
     with pytest.raises(subprocess.CalledProcessError):
         install(UV_STATUS="2", INSTALL_STATUS="1")

@@ -18,7 +18,7 @@ GREEN = (
 )
 
 
-def test_a_row_says_what_a_system_has_and_how_each_step_ended() -> None:
+def test_row_has_the_systems_versions_and_each_steps_result() -> None:
     row = read_log("bookworm:user", GREEN, today="2026-12-22")
     assert is_green(row)
     assert list(row.values()) == [
@@ -54,17 +54,17 @@ def test_a_row_says_what_a_system_has_and_how_each_step_ended() -> None:
         "demo failed",
     ],
 )
-def test_what_did_not_run_or_failed_is_no_success(log: str) -> None:
+def test_failed_or_incomplete_log_is_not_green(log: str) -> None:
     assert not is_green(read_log("sid", log, today="2026-12-22"))
 
 
-def test_a_step_that_was_left_out_is_neither_success_nor_failure() -> None:
+def test_skipped_step_is_shown_as_not_run() -> None:
     row = read_log("sid", "matrix: demo did not end\nmatrix: demo passed\n" + VERSIONS, today="2026-12-22")
     assert is_green(row)
     assert row["test"] == "not run"
 
 
-def test_a_run_of_the_demo_alone_does_not_inherit_the_last_result_of_the_tests(monkeypatch, tmp_path):
+def test_demo_only_run_does_not_inherit_the_previous_test_result(monkeypatch, tmp_path):
     monkeypatch.setattr(matrix_table, "RESULTS", tmp_path / "matrix.json")
     monkeypatch.setattr(matrix_table, "PAGE", tmp_path / "page.md")
     (tmp_path / "page.md").write_text(matrix_table.BEGIN + matrix_table.END)
@@ -74,7 +74,7 @@ def test_a_run_of_the_demo_alone_does_not_inherit_the_last_result_of_the_tests(m
     assert "| 18 | passed | not run |" in (tmp_path / "page.md").read_text()
 
 
-def test_a_system_that_could_not_be_made_leaves_the_row_of_its_last_run(
+def test_aborted_run_keeps_the_systems_previous_row(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(matrix_table, "RESULTS", tmp_path / "matrix.json")
@@ -91,7 +91,7 @@ def test_a_system_that_could_not_be_made_leaves_the_row_of_its_last_run(
     assert (tmp_path / "page.md").read_text() == kept
 
 
-def test_the_page_has_the_table_of_the_results_that_are_kept() -> None:
+def test_page_table_matches_the_stored_results() -> None:
     page = matrix_table.PAGE.read_text(encoding="utf-8")
     kept = (
         json.loads(matrix_table.RESULTS.read_text(encoding="utf-8")) if matrix_table.RESULTS.exists() else []

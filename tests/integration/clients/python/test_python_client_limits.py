@@ -54,7 +54,7 @@ def test_publish_ends_if_the_broker_is_alive_but_never_confirms(test_servers, vh
     assert error.event_id == "e-1"
 
 
-def test_connection_limit_is_named_and_waited_out(test_servers, vhost_url, connect):
+def test_broker_connection_limit_is_reported_and_waited_out(test_servers, vhost_url, connect):
     limit = {"vhost": vhost_url.rpartition("/")[2], "component": "vhost-limits", "name": "limits"}
     with connect(TIMEOUT_SECONDS) as first, connect(TIMEOUT_SECONDS) as patient, connect(0) as hasty:
         first.publish("order.paid", {})

@@ -142,7 +142,7 @@ def shop_login(queue, test_servers):
     gate.forget()
 
 
-def test_two_consumers_share_the_events_and_a_publisher_takes_none(queue, shop_login):
+def test_two_consumers_share_the_events_and_a_publisher_consumes_none(queue, shop_login):
     first = Handler()
     second = Handler()
     ids = [f"e-{number:02}" for number in range(20)]
@@ -166,7 +166,7 @@ def test_publisher_leaves_a_backlog_alone(queue):
         wait_until(lambda: queue.counts() == (2, 0))
 
 
-def test_unknown_types_and_fields_arrive(queue):
+def test_unknown_event_types_and_fields_reach_the_handler(queue):
     queue.put("e-1", type_="parcel.lost")
     seen = []
     consumer = Consumer.from_file(queue.file)
@@ -226,7 +226,7 @@ def test_failures_that_fill_the_prefetch_are_logged(queue, caplog):
         handler.wait_for("b")
 
 
-def test_unverified_message_is_neither_handled_nor_acknowledged_until_the_keys_are_replaced(queue, caplog):
+def test_message_with_an_unknown_signature_waits_until_the_keys_are_replaced(queue, caplog):
     handler = Handler()
     queue.put("rotated", key=NEXT_KEY)
     queue.put("a")
@@ -281,7 +281,7 @@ def test_hanging_handler_is_logged_while_it_hangs(queue, monkeypatch, caplog):
     assert queue.left() == []
 
 
-def test_publisher_that_the_broker_dropped_as_idle_reconnects_and_closes_quietly(queue, caplog):
+def test_publisher_dropped_as_idle_reconnects_and_closes_without_logging(queue, caplog):
     caplog.set_level(logging.WARNING, "pika")
     queue.write_file(f"{queue.url}?heartbeat=1")
     with Publisher.from_file(queue.file) as sending, Publisher.from_file(queue.file) as closing_only:
@@ -300,7 +300,7 @@ def test_publisher_that_the_broker_dropped_as_idle_reconnects_and_closes_quietly
         assert channel.queue_declare("orders", passive=True).method.message_count == 3
 
 
-def test_publisher_logs_exactly_the_ids_that_holdfast_cannot_answer_and_still_sends(queue, caplog):
+def test_publisher_logs_ids_that_holdfast_would_quarantine_but_still_sends(queue, caplog):
     ids = ("Köln-1", None, "x" * 65, "", "o-1\n", True, 1.0, "x" * 64, 17, uuid.uuid4())
     with Publisher.from_file(queue.file) as publisher, queue.channel() as channel:
         for model, id_ in product([model for model in INBOUND.values() if model.SCOPE], ids):
@@ -354,7 +354,7 @@ def test_wrong_login_or_shop_ends_the_run(queue):
             Consumer(url, shop=shop, holdfast_keys=queue.file).run(Handler())
 
 
-def test_handler_whose_call_runs_nothing_acknowledges_nothing(queue):
+def test_run_refuses_coroutine_and_generator_handlers_without_acknowledging(queue):
     async def coroutine(event):
         pass
 
@@ -411,13 +411,13 @@ loop.run_forever()
 """
 
 
-def test_process_whose_loop_stops_in_a_handler_exits_and_loses_nothing(queue):
+def test_event_loop_stopped_in_a_handler_exits_and_keeps_the_message(queue):
     queue.put("a")
     subprocess.run([sys.executable, "-c", _ABANDONED_LOOP, queue.file], check=True, timeout=TIMEOUT_SECONDS)
     assert queue.left() == ["a"]
 
 
-def test_asyncio_handler_runs_on_the_loop_is_retried_and_finishes_its_message_when_cancelled(queue):
+def test_async_handler_is_retried_and_finishes_its_message_when_cancelled(queue):
     handler = Handler("bad")
     threads = set()
 
@@ -454,7 +454,7 @@ def test_client_warns_once_when_the_queue_has_a_consumer(queue, shop_login, capl
     assert caplog.text.count("has a consumer") == 1
 
 
-def test_client_warns_when_it_takes_a_funding_into_a_store_that_no_loop_reads(queue, caplog):
+def test_client_warns_when_it_stores_a_funding_event_that_nothing_reads(queue, caplog):
     queue.put("a")
     with Client.from_file(queue.file) as client, pytest.warns(RuntimeWarning, match="may never be shipped"):
         client.wait("for-a")
@@ -465,7 +465,7 @@ def test_client_warns_when_it_takes_a_funding_into_a_store_that_no_loop_reads(qu
 
 
 @pytest.mark.filterwarnings("error::RuntimeWarning")
-def test_client_is_silent_if_a_loop_shares_its_store(queue):
+def test_client_does_not_warn_if_another_client_reads_its_store(queue):
     with Client.from_file(queue.file) as loop, Client.from_file(queue.file) as web:
         assert list(loop.events(idle_seconds=0)) == []
         queue.put("a")

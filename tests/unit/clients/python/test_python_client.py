@@ -40,7 +40,7 @@ def options(tmp_path, monkeypatch):
     return {"shop": "acme", "key": KEY, "holdfast_keys": tmp_path / "keys.json", "store": ":memory:"}
 
 
-def test_signature_is_that_of_the_guide():
+def test_signature_matches_the_example_in_the_guide():
     assert KEY.sign("e-1", 1764111600, b"{}")["webhook-signature"] in GUIDE.read_text()
 
 
@@ -52,7 +52,7 @@ def test_key_is_generated_once_and_private(tmp_path):
 
 @pytest.mark.parametrize("option", ["key", "holdfast_keys"])
 @pytest.mark.parametrize("content", [None, b"", b"whsec_c2VjcmV0", b"\xff", b"[]", b'{"keys": []}'])
-def test_bad_key_file_is_named(option, content, options, tmp_path):
+def test_error_names_the_bad_key_file(option, content, options, tmp_path):
     if content is not None:
         (tmp_path / "bad-file").write_bytes(content)
     with pytest.raises(BadKey, match="bad-file"):
@@ -137,7 +137,7 @@ def test_a_creditor_reference_takes_only_21_letters_and_digits(parts):
         creditor_reference(*parts)
 
 
-_MARK = "Zq7Zq7Zq7"
+_CANARY = "Zq7Zq7Zq7"
 
 
 def _printed(raised):
@@ -147,13 +147,13 @@ def _printed(raised):
 @pytest.mark.parametrize(
     "secret",
     [
-        f"{_MARK}{'A' * 34}=",
-        f"/{_MARK}{'A' * 33}",
-        f"{'A' * 33}/{_MARK}",
-        f"whsec_{_MARK * 4}",
-        f"hf_acme_{_MARK}{'A' * 34}\n",
-        f"amqp://shop:{_MARK}@mq.invalid",
-        json.dumps({"signing_key": _MARK, "keys": "x" * 5000}),
+        f"{_CANARY}{'A' * 34}=",
+        f"/{_CANARY}{'A' * 33}",
+        f"{'A' * 33}/{_CANARY}",
+        f"whsec_{_CANARY * 4}",
+        f"hf_acme_{_CANARY}{'A' * 34}\n",
+        f"amqp://shop:{_CANARY}@mq.invalid",
+        json.dumps({"signing_key": _CANARY, "keys": "x" * 5000}),
     ],
     ids=range(7),
 )
@@ -162,17 +162,17 @@ def test_secret_in_place_of_a_path_is_not_quoted(secret, options):
         for option, advice in ("key", r"SigningKey\(text\)"), ("holdfast_keys", "keys public"):
             with pytest.raises(BadKey, match=advice) as raised:
                 Client("amqp://unused.invalid", **options | {option: given})
-            assert _MARK not in _printed(raised)
+            assert _CANARY not in _printed(raised)
         with pytest.raises(BadKey, match="shop create") as raised:
             Publisher.from_file(given)
-        assert _MARK not in _printed(raised)
+        assert _CANARY not in _printed(raised)
 
 
 @pytest.mark.parametrize("password", ["{}/x", "{}#x", "1?{}", "x@{}/x", "[{}]", "{}\u2100/"])
 def test_password_that_breaks_a_url_is_not_quoted(password, options):
     del options["store"]
-    address = f"shop:{password.format(_MARK)}@unused.invalid:port/"
+    address = f"shop:{password.format(_CANARY)}@unused.invalid:port/"
     for broker, api in (f"amqp://{address}", None), ("amqp://unused.invalid", f"https://{address}"):
         with pytest.raises(ValueError, match="percent-encode") as raised:
             Publisher(broker, api_url=api, **options)
-        assert _MARK not in _printed(raised)
+        assert _CANARY not in _printed(raised)

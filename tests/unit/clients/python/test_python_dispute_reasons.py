@@ -1,4 +1,4 @@
-"""The client and the API's bearer route make the same valid `reason` of whatever a buyer writes."""
+"""The client and the API's bearer route turn any text of a buyer into the same valid dispute `reason`."""
 
 import base64
 import json
@@ -79,7 +79,7 @@ def test_client_and_api_send_the_expected_reason(sender, fields, reason):
 
 
 @given(COMPLAINTS)
-def test_client_and_api_agree_on_any_text_and_keep_valid_text(sender, complaint):
+def test_client_and_api_normalize_any_reason_alike_and_keep_valid_ones(sender, complaint):
     dispute = DISPUTE | {"reason": complaint}
     sent = from_client(sender, dispute)
     assert is_valid(sent)
@@ -90,7 +90,7 @@ def test_client_and_api_agree_on_any_text_and_keep_valid_text(sender, complaint)
         assert sent == as_received
 
 
-def test_repeat_through_the_client_has_the_content_hash_of_the_api(sender):
+def test_dispute_has_the_same_content_hash_through_client_and_api(sender):
     dispute = DISPUTE | {"reason": "It broke.\n" * 50}
     [first] = post(json.dumps(dispute).encode()).events
     envelopes = read_envelopes(
@@ -112,7 +112,7 @@ def test_reason_that_is_not_text_stays_invalid(sender, reason):
         from_api(dispute)
 
 
-def test_reason_of_another_event_is_not_shortened(sender):
+def test_reason_of_a_refund_is_not_shortened(sender):
     refund = example_event("refund.requested")["data"] | {"reason": "x" * 201}
     assert from_client(sender, refund, "refund.requested") == refund
     with pytest.raises(Problem, match="reason"):
@@ -132,14 +132,14 @@ def test_reason_of_another_event_is_not_shortened(sender):
     ],
     ids=["two values", "duplicate key", "id", "field name", "NaN", "nesting", "no object"],
 )
-def test_lone_surrogate_excuses_no_other_fault_of_the_body(body):
+def test_invalid_body_with_a_lone_surrogate_is_still_refused(body):
     with pytest.raises(Problem) as raised:
         post(body)
     assert raised.value.response().status_code == 400
 
 
 @pytest.mark.parametrize("fields", [{}, {"reason": ""}, {"reason": "x" * 201}], ids=["none", "empty", "long"])
-def test_only_the_bearer_route_takes_any_reason_as_documented(fields):
+def test_only_the_bearer_route_accepts_a_missing_or_long_reason(fields):
     document = openapi_document()
     event = example_event("dispute.opened") | {"data": DISPUTE | fields}
 

@@ -32,12 +32,12 @@ def handle(event: AnyEvent) -> Event:
 """
 
 
-def test_types_are_those_of_the_schemas():
+def test_generated_types_match_the_schemas():
     assert MODULE.read_text(encoding="utf-8") == render(), "run `make contract`"
 
 
 @pytest.mark.system
-def test_mypy_knows_the_data_after_a_test_of_the_type(tmp_path):
+def test_mypy_narrows_event_data_after_a_type_check(tmp_path):
     # Only these two modules, because checking the client's dependencies takes many times as long.
     package = tmp_path / "holdfast_client"
     package.mkdir()

@@ -82,7 +82,7 @@ def test_a_webhook_gives_a_valid_notice(meaning):
         *map(Adyen, ["AUTHORISATION", "CANCELLATION", "EXPIRE", "NOTIFICATION_OF_FRAUD"]),
     ],
 )
-def test_other_webhooks_give_none(webhook):
+def test_unrelated_webhooks_produce_no_notice(webhook):
     assert notice_of(webhook) is None
 
 
@@ -126,12 +126,12 @@ def test_a_thin_event_of_a_refund_or_dispute_is_an_error(event_type):
 @pytest.mark.parametrize(
     "event_type", ["v1.charge.succeeded", "v1.issuing_dispute.created", "v2.core.event_destination.ping"]
 )
-def test_other_thin_events_give_none(event_type):
+def test_unrelated_thin_events_produce_no_notice(event_type):
     for event in thin_events(event_type):
         assert stripe_notice(event, provider="acme-cards") is None
 
 
-def test_a_case_without_a_payment_gives_none(caplog):
+def test_dispute_webhook_without_a_payment_produces_no_notice(caplog):
     assert notice_of(DISPUTE, payment=None) is None
     assert notice_of(Adyen("CHARGEBACK_REVERSED"), payment="") is None
     assert "CHARGEBACK_REVERSED '-1' has no originalReference" in caplog.text
@@ -161,7 +161,7 @@ def test_amounts_are_in_the_minor_units_of_iso_4217(currency, at_stripe, at_adye
         assert notice["currency"] == currency
 
 
-def test_only_an_id_that_holdfast_would_refuse_is_hashed():
+def test_case_id_is_hashed_only_if_holdfast_would_refuse_it():
     cases = ["x" * 60, "x" * 61, "x" * 60 + "y", "ü"]
     notices = [notice_of(replace(REFUND, case=case)) for case in cases]
     assert notices[0]["case_id"] == "pay-" + "x" * 60

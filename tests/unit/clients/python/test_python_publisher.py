@@ -1,4 +1,4 @@
-"""The client's `Publisher` before an HTTP server that plays the API's slow and bad days."""
+"""The client's `Publisher` against an HTTP server that simulates a slow or failing API."""
 
 import asyncio
 import base64
@@ -39,7 +39,7 @@ ACCEPTED = (202, {"detail": "accepted"})
 @pytest.fixture
 def api():
     """
-    Gives the `responses` in order, and then repeats the last; each is a status and a body.
+    An API that returns `responses` in order and then repeats the last; each is a status and a body.
 
     An event whose id is in `held` waits for that future, and gets its result as the response.
     """
@@ -91,7 +91,7 @@ def connect(api, tmp_path, monkeypatch):
 
 
 @pytest.mark.system
-def test_request_signs_the_same_body_again_until_it_is_answered(api, connect, tmp_path):
+def test_request_is_retried_with_the_same_body_until_answered(api, connect, tmp_path):
     api.responses = [(202, {}), (429, {}), (503, {}), NO_RESPONSE, (502, "<html>"), (200, [ANSWER, {}])]
     assert connect().request("seller.enrolled", {}, secrets={"password": "x" * 8}).envelope == ANSWER
     paths, headers, bodies = zip(*api.requests, strict=True)
@@ -126,7 +126,7 @@ def test_request_respects_retry_after_and_logs_the_outage(api, connect, caplog):
 
 
 @pytest.mark.parametrize("response", [(200, "<html>"), (200, {}), (301, ""), (400, "<html>"), (404, "")])
-def test_response_of_another_server_is_no_answer(response, api, connect):
+def test_request_fails_on_a_response_that_is_not_from_holdfast(response, api, connect):
     api.responses = [response]
     with pytest.raises(Refused, match="check api_url"):
         connect().request(*CANCEL)
@@ -141,27 +141,27 @@ def test_response_of_another_server_is_no_answer(response, api, connect):
         (422, {"event": ANSWER | {"type": "cancellation.rejected", "data": {"reason": "unknown_order"}}}),
     ],
 )
-def test_publish_without_a_broker_returns_once_the_api_has_the_event(response, api, connect):
+def test_http_publish_returns_once_the_api_has_the_event(response, api, connect):
     api.responses = [(503, {}), response]
     assert connect(broker_url=None).publish(*CANCEL, event_id="e-1") == "e-1"
     assert [headers["prefer"] for _, headers, _ in api.requests] == ["respond-async"] * 2
 
 
 @pytest.mark.parametrize("response", [(200, "<html>"), (202, ""), (204, ""), (301, ""), (422, "<html>")])
-def test_response_of_another_server_is_no_confirmation(response, api, connect):
+def test_publish_fails_on_a_response_that_is_not_from_holdfast(response, api, connect):
     api.responses = [response]
     with pytest.raises(Refused, match="check api_url"):
         connect(broker_url=None).publish(*CANCEL)
 
 
-def test_publish_without_a_broker_names_its_event_when_the_api_is_unavailable(api, connect):
+def test_http_publish_error_has_the_event_id_if_the_api_is_unavailable(api, connect):
     api.responses = [NO_RESPONSE]
     with pytest.raises(Unavailable) as error:
         connect(broker_url=None, timeout_seconds=0).publish(*CANCEL, event_id="e-1")
     assert error.value.event_id == "e-1"
 
 
-def test_publisher_without_a_broker_needs_an_address_and_an_ed25519_key_at_once(connect):
+def test_http_publisher_requires_an_api_url_and_an_ed25519_key(connect):
     with pytest.raises(ValueError, match="api_url"):
         connect(broker_url=None, api_url=None)
     with pytest.raises(BadKey, match="Ed25519"):
@@ -178,7 +178,7 @@ def test_publisher_without_a_broker_needs_an_address_and_an_ed25519_key_at_once(
         ({"broker_url": "amqp://unused.invalid"}, ["acme.key", "acme.api-key"], "acme.key"),
     ],
 )
-def test_the_key_beside_the_shops_file_signs_and_is_never_sent(broker, files, expected, api, tmp_path):
+def test_key_next_to_the_shop_file_signs_and_is_never_sent(broker, files, expected, api, tmp_path):
     shop_file = tmp_path / "acme.holdfast.json"
     keys = json.loads((tmp_path / "keys.json").read_text())
     shop_file.write_text(json.dumps({"shop": "acme", "api_url": api.url} | broker | keys))
@@ -197,7 +197,7 @@ def test_the_key_beside_the_shops_file_signs_and_is_never_sent(broker, files, ex
     assert "authorization" not in headers
 
 
-def test_request_without_an_address_or_with_an_hmac_secret_sends_nothing(api, connect):
+def test_misconfigured_publisher_raises_before_sending_anything(api, connect):
     with pytest.raises(ValueError, match="api_url"):
         connect(api_url=None).request(*CANCEL)
     with pytest.raises(BadKey, match="Ed25519"):
@@ -209,7 +209,7 @@ def test_request_without_an_address_or_with_an_hmac_secret_sends_nothing(api, co
     assert api.requests == []
 
 
-def test_uuids_are_ids_and_a_query_keeps_its_own_request_id_or_gets_its_events(api, connect):
+def test_uuids_become_strings_and_request_id_defaults_to_the_event_id(api, connect):
     publisher = connect(reference_prefix="ACME")
     id_ = uuid.uuid4()
     publisher.request("order.status_requested", {"order_id": id_}, event_id=id_)
@@ -221,7 +221,7 @@ def test_uuids_are_ids_and_a_query_keeps_its_own_request_id_or_gets_its_events(a
     assert order["bank_reference"] == publisher.payment_reference(id_)
 
 
-def test_payment_reference_is_that_of_the_manual_and_needs_a_prefix_and_an_id(connect):
+def test_payment_reference_matches_the_manual_and_needs_prefix_and_order_id(connect):
     assert connect(reference_prefix="ACME").payment_reference("o-1") == "RF41ACME65KENK9NCXNW4"
     with pytest.raises(ValueError, match="reference_prefix"):
         connect().payment_reference("o-1")
@@ -248,7 +248,7 @@ def test_slow_answers_block_neither_the_event_loop_nor_publishing(api, connect, 
 
 
 @pytest.mark.system
-def test_call_that_waits_behind_another_ends_at_its_own_deadline_and_is_never_sent(connect, monkeypatch):
+def test_queued_call_times_out_at_its_own_deadline_without_being_sent(connect, monkeypatch):
     sent = []
     confirm = threading.Event()
     monkeypatch.setattr(
@@ -314,13 +314,13 @@ def test_unusable_proxy_variable_is_named_without_its_value(
     assert len(api.requests) == 1
 
 
-def test_proxy_that_drops_the_connection_is_named(api, proxied):
+def test_error_names_a_proxy_that_drops_the_connection(api, proxied):
     api.responses = [NO_RESPONSE]
     with pytest.raises(Unavailable, match="HTTP_PROXY"):
         proxied.publish(*CANCEL)
 
 
-def test_proxy_with_a_malformed_host_is_named(api, proxied, monkeypatch):
+def test_error_names_a_proxy_with_a_malformed_host(api, proxied, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", api.url.replace(".1:", "..1:"))
     with pytest.raises(Unavailable, match="HTTP_PROXY"):
         proxied.publish(*CANCEL)
@@ -336,7 +336,7 @@ def received(api):
 
 
 async def start(publisher, event_id, order_id=None):
-    """Return the task of a call that has taken its place in the publisher's order."""
+    """Return the task of a call that has taken its place in the publisher's queue."""
     call = publisher.publish_async("order.cancelled", {"order_id": order_id}, event_id=event_id)
     task = asyncio.create_task(call)
     await asyncio.sleep(0)
@@ -383,7 +383,7 @@ def test_call_without_an_order_waits_for_all_earlier_calls(api, connect):
     assert received(api)[-1] == "resolution"
 
 
-def test_calls_behind_an_unavailable_one_fail_unsent_and_can_be_repeated(api, connect):
+def test_calls_queued_behind_a_failed_call_fail_unsent_and_are_repeatable(api, connect):
     api.retry_after = "3600"
 
     async def main():
@@ -407,7 +407,7 @@ def test_calls_behind_an_unavailable_one_fail_unsent_and_can_be_repeated(api, co
 
 
 @pytest.mark.parametrize(("status", "error"), [(400, InvalidData), (403, Refused)])
-def test_event_that_is_refused_for_good_holds_back_no_dispute(api, connect, status, error):
+def test_permanently_refused_event_does_not_block_a_later_dispute(api, connect, status, error):
     async def main():
         publisher = connect(broker_url=None)
         delivery = await start_held(api, publisher, "delivery", "o-1")
@@ -420,7 +420,7 @@ def test_event_that_is_refused_for_good_holds_back_no_dispute(api, connect, stat
     asyncio.run(main())
 
 
-def test_call_that_is_cancelled_while_being_sent_keeps_its_place(api, connect):
+def test_call_cancelled_in_flight_still_blocks_its_orders_later_calls(api, connect):
     async def main():
         publisher = connect(broker_url=None)
         order = await start_held(api, publisher, "order", "o-2")
@@ -434,7 +434,7 @@ def test_call_that_is_cancelled_while_being_sent_keeps_its_place(api, connect):
     asyncio.run(main())
 
 
-def test_call_that_is_cancelled_while_waiting_is_not_overtaken(api, connect):
+def test_call_cancelled_while_queued_fails_the_calls_behind_it(api, connect):
     async def main():
         publisher = connect(broker_url=None)
         order = await start_held(api, publisher, "order", "o-1")
@@ -452,7 +452,7 @@ def test_call_that_is_cancelled_while_waiting_is_not_overtaken(api, connect):
 
 
 @pytest.mark.system
-def test_call_behind_a_hanging_one_of_its_order_times_out_unsent(connect, monkeypatch):
+def test_call_behind_a_hanging_call_for_its_order_times_out_unsent(connect, monkeypatch):
     sent = []
     confirm = threading.Event()
     monkeypatch.setattr(
@@ -486,7 +486,7 @@ def test_32_events_are_sent_at_once_beside_waiting_requests(api, connect):
     asyncio.run(main())
 
 
-def test_order_holds_across_event_loops_and_close_waits_for_every_call(api, connect):
+def test_call_sequence_holds_across_event_loops_and_close_waits_for_all(api, connect):
     publisher = connect(broker_url=None)
     asyncio.run(start_held(api, publisher, "order", "o-2"))
 
