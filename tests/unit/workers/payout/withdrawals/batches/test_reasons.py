@@ -1,0 +1,104 @@
+"""A batch leaves out a withdrawal that has its own review, or a warning that the proposal lacks."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from workers.payout.withdrawals.batches.decisions import Mentioned, find_reasons, find_resets
+from workers.payout.withdrawals.decisions import Limits, Usage
+from workers.payout.withdrawals.reviews.decisions import Cause, ReviewFacts, ReviewWarning
+
+NOW = datetime(2027, 3, 1, tzinfo=UTC)
+MONDAY = "2027-02-22 09:00:00 UTC"
+TUESDAY = "2027-02-23 09:00:00 UTC"
+FACTS = ReviewFacts(
+    amount_minor=90,
+    requested_at=NOW,
+    now=NOW,
+    stored_cause=None,
+    had_name_mismatch=False,
+    reset_requested_at=None,
+    reset_at=None,
+    is_new_after_reset=False,
+    password_replaced_at=None,
+    is_changing_password=False,
+    key_revoked_at=None,
+    is_refused=False,
+    is_removed=False,
+    is_rejection_proposed=False,
+    has_review=False,
+    is_unverified=False,
+    is_frozen=False,
+    has_debt=False,
+    seller_limits=Limits(),
+    seller_usage=Usage(),
+    shop_limits=Limits(),
+    shop_usage=Usage(),
+)
+# The proposal warned of Ann's shared account, Bob's password reset, and a key revoked on Monday.
+MENTIONED = Mentioned(sharing={"ann"}, reset={"bob"}, key_revoked_at=MONDAY)
+
+
+@pytest.mark.parametrize(
+    ("seller_id", "warning"),
+    [
+        ("ann", ReviewWarning(Cause.SHARED_ACCOUNT, "carol")),
+        ("bob", ReviewWarning(Cause.PASSWORD_RESET, TUESDAY)),
+        ("carol", ReviewWarning(Cause.KEY_REVOKED, MONDAY)),
+    ],
+)
+def test_warning_that_the_proposal_mentioned_keeps_the_withdrawal_in(seller_id, warning):
+    assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == set()
+
+
+@pytest.mark.parametrize(
+    ("seller_id", "warning"),
+    [
+        ("bob", ReviewWarning(Cause.SHARED_ACCOUNT, "carol")),
+        ("ann", ReviewWarning(Cause.PASSWORD_RESET, TUESDAY)),
+        ("carol", ReviewWarning(Cause.KEY_REVOKED, TUESDAY)),
+    ],
+)
+def test_warning_that_arose_after_the_proposal_leaves_the_withdrawal_out(seller_id, warning):
+    assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == {warning.cause}
+
+
+def test_exceeded_shop_limit_needs_no_mention_in_the_proposal():
+    warning = ReviewWarning(Cause.SHOP_LIMIT)
+
+    assert find_reasons("ann", FACTS, [warning], MENTIONED) == set()
+
+
+def test_name_mismatch_leaves_the_withdrawal_out_before_any_proposal():
+    warning = ReviewWarning(Cause.NAME_MISMATCH)
+
+    assert find_reasons("ann", FACTS, [warning], mentioned=None) == {"name_mismatch"}
+
+
+def test_withdrawal_whose_review_has_begun_is_left_out():
+    facts = replace(FACTS, has_review=True)
+
+    assert find_reasons("ann", facts, [], mentioned=None) == {"review_begun"}
+
+
+def test_proposed_rejection_is_not_also_reported_as_a_begun_review():
+    facts = replace(FACTS, has_review=True, is_rejection_proposed=True)
+    warning = ReviewWarning(Cause.REJECTION_PROPOSED)
+
+    assert find_reasons("ann", facts, [warning], mentioned=None) == {"rejection_proposed"}
+
+
+def test_password_resets_of_a_stored_batch_are_found_by_seller():
+    batch = {
+        "approved": [{"withdrawal": "w-1", "seller": "ann"}, {"withdrawal": "w-2", "seller": "bob"}],
+        "warnings": {"w-1": ["shared_account (carol)"], "w-2": [f"password_reset ({TUESDAY})", "per_day"]},
+    }
+
+    assert find_resets(batch) == {"bob": ReviewWarning(Cause.PASSWORD_RESET, TUESDAY)}
+
+
+def test_batch_stored_without_warnings_has_no_password_resets():
+    batch = {"approved": [{"withdrawal": "w-1", "seller": "ann"}]}
+
+    assert find_resets(batch) == {}
