@@ -2,8 +2,8 @@
 
     python -m tools.mutate [SOURCE…]      from the checkout's root; all money rules by default
 
-Exits 1 if the tests catch less than 90 % of the changes, and 2 if they fail without a change. A change that
-makes no difference counts as a survivor. Mutants exist only in the memory of a forked process.
+Exits 1 if the tests catch less than 90 % of the changes in any one file, and 2 if they fail without a change.
+A change that makes no difference counts as a survivor. Mutants exist only in the memory of a forked process.
 
 mutmut skips properties, which hold many of the rules. cosmic-ray rewrites the source files, and starts a new
 interpreter for each mutant.
@@ -47,6 +47,11 @@ EXTRA_TESTS = {
     "ledger/commission.py": ["ledger/test_named_fees.py"],
     "workers/escrow/clawbacks/decisions.py": ["ledger/test_named_fees.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
+    "workers/payout/withdrawals/batches/decisions.py": [
+        "workers/payout/withdrawals/batches/test_reasons.py",
+        "workers/payout/withdrawals/reviews/test_decisions.py",
+    ],
+    "workers/payout/withdrawals/reviews/decisions.py": ["workers/payout/withdrawals/reviews/test_wording.py"],
 }
 
 _PAIRS = (
@@ -228,7 +233,9 @@ def main(arguments: list[str]) -> int:
     sources = parser.parse_args(arguments).sources or find_rules()
     if not sources:
         parser.error("found no money rules; run this from the checkout's root")
-    caught = total = 0
+    total_caught = 0
+    total_mutants = 0
+    failed: list[Path] = []
     for source in sources:
         tree = ast.parse(source.read_bytes(), source)
         mutants = len(find_mutants(tree))
@@ -237,10 +244,18 @@ def main(arguments: list[str]) -> int:
         survivors = _report_survivors(source, tree)
         if survivors is None:
             return 2
-        _print_score(f"{source}{'' if find_tests(source) else ' (no tests)'}", mutants - survivors, mutants)
-        caught, total = caught + mutants - survivors, total + mutants
-    _print_score("total", caught, total)
-    return 0 if 100 * caught >= REQUIRED_PERCENT * total else 1
+        caught = mutants - survivors
+        _print_score(f"{source}{'' if find_tests(source) else ' (no tests)'}", caught, mutants)
+        if 100 * caught < REQUIRED_PERCENT * mutants:
+            failed.append(source)
+        total_caught += caught
+        total_mutants += mutants
+    _print_score("total", total_caught, total_mutants)
+    for source in failed:
+        sys.stderr.write(
+            f"{source} is below {REQUIRED_PERCENT} %. Add unit tests that catch its survivors.\n"
+        )
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":

@@ -125,3 +125,28 @@ def test_tests_that_fail_on_unchanged_code_give_no_score(tmp_path, statement, me
 
     assert f"The tests of ledger/balance.py {message}" in result.stderr
     assert (result.returncode, result.stdout) == (2, "")
+
+
+def rule_and_test(name, *, caught, missed):
+    """Return a rule with one mutant for each of its sums, and a test that checks only `caught` of them."""
+    sums = ", ".join(["1 + 2"] * (caught + missed))
+    test = f"from ledger.{name} import SUMS\ndef test_sums(): assert SUMS[:{caught}] == [3] * {caught}"
+    return {f"ledger/{name}.py": f"SUMS = [{sums}]", f"tests/unit/ledger/test_{name}.py": test}
+
+
+def test_file_below_the_mark_fails_although_the_total_reaches_it(tmp_path):
+    well_tested = rule_and_test("fees", caught=8, missed=0)
+    poorly_tested = rule_and_test("costs", caught=1, missed=1)
+
+    result = run_in(tmp_path, well_tested | poorly_tested)
+
+    assert "90.0 %  total: 9 of 10 caught" in result.stdout
+    assert result.returncode == 1
+    assert result.stderr == "ledger/costs.py is below 90 %. Add unit tests that catch its survivors.\n"
+
+
+def test_file_exactly_at_the_mark_passes(tmp_path):
+    result = run_in(tmp_path, rule_and_test("fees", caught=9, missed=1))
+
+    assert "90.0 %  ledger/fees.py: 9 of 10 caught" in result.stdout
+    assert result.returncode == 0
