@@ -41,7 +41,7 @@ def find_bound(connection: Connection, kind: BoundKind, currency: str) -> Bound:
         bounds.c.kind == kind.value, bounds.c.currency.in_([currency, _ANY_CURRENCY])
     )
     row = connection.execute(query.order_by(bounds.c.currency == _ANY_CURRENCY)).first()
-    return Bound() if row is None else Bound(*row)
+    return Bound() if row is None else Bound(**row._asdict())
 
 
 @dataclass(frozen=True, slots=True)

@@ -82,7 +82,7 @@ def read_statement(
         """),
         {"shop": shop_id, "seller": seller_id, "start": start, "end": end},
     )
-    rows = [BookedPosting(*row) for row in found]
+    rows = [BookedPosting(**row._asdict()) for row in found]
     row_causes = CauseReader(connection, before=end).name(rows)
     causes = {row.posting_id: cause for row, cause in zip(rows, row_causes, strict=True)}
     lines = {

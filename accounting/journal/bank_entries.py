@@ -2,10 +2,10 @@
 
 from collections.abc import Collection, Sequence
 from datetime import date, datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 from accounting.derived_ids import posting_of
 from accounting.journal.booked_postings import BookedPosting
@@ -71,6 +71,10 @@ _CONFIRMATIONS: Final = f"""
 """
 
 
+def _as_entry(row: Row[Any], *, matched_at: datetime) -> BankEntry:
+    return BankEntry(name=row.name, day=row.day, received_at=row.received_at, matched_at=matched_at)
+
+
 def find_bank_entries(
     connection: Connection, postings: Sequence[BookedPosting], *, before: datetime
 ) -> dict[UUID, BankEntry | None]:
@@ -80,9 +84,9 @@ def find_bank_entries(
     A transfer that no entry had confirmed has None. Postings that never get an entry are left out.
     """
 
-    def read_entries(ids: Collection[UUID]) -> dict[UUID, tuple[str, date, datetime]]:
+    def read_entries(ids: Collection[UUID]) -> dict[UUID, Row[Any]]:
         rows = connection.execute(text(_BY_ID), {"ids": [*ids], "before": before})
-        return {row.id: (row.name, row.day, row.received_at) for row in rows}
+        return {row.id: row for row in rows}
 
     cash = [posting for posting in postings if AccountKind.BANK_CASH in (posting.debit, posting.credit)]
     # Most causes are an entry's own id, and need no other lookup.
@@ -104,10 +108,12 @@ def find_bank_entries(
     found: dict[UUID, BankEntry | None] = {}
     for posting in cash:
         if entry := entries.get(rebooked.get(posting.cause_id, posting.cause_id)):
-            found[posting.posting_id] = BankEntry(*entry, posting.booked_at)
+            found[posting.posting_id] = _as_entry(entry, matched_at=posting.booked_at)
         elif posting.cause_id in transfers:
             row = confirmations.get((transfers[posting.cause_id], posting.debit == AccountKind.BANK_CASH))
             found[posting.posting_id] = (
-                BankEntry(*entries[row.entry_id], max(row.booked_at, posting.booked_at)) if row else None
+                _as_entry(entries[row.entry_id], matched_at=max(row.booked_at, posting.booked_at))
+                if row
+                else None
             )
     return found

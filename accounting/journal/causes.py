@@ -183,7 +183,10 @@ def _derive_rebookings(row: Row[Any]) -> _Causes:
     entry = PostingCause(entry_id=row.entry_id)
     for label in ("account_told", "account_proved"):
         yield derive_id(label, row.entry_id), entry
-    orders = [PostingCause(*order or ())._replace(entry_id=row.entry_id) for order in row.orders or ()]
+    orders = []
+    for order in row.orders or ():
+        shop_id, order_id = order or (None, None)
+        orders.append(PostingCause(shop_id=shop_id, order_id=order_id, entry_id=row.entry_id))
     for number, (earlier, later) in enumerate(pairwise(orders)):
         # The id that undoes one match is also the cause of the next, which may be another order's.
         yield _undoing(match_undone_id(row.entry_id, number)), earlier

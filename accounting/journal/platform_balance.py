@@ -193,7 +193,8 @@ def lock_platform_balance(connection: Connection, shop_id: ShopId, currency: str
 
 def find_cost_limits(connection: Connection, shop_id: ShopId, currency: str) -> CostLimits:
     query = select(*shop_cost_limits.c["refund_advance_minor", "credit_limit_minor"])
-    return CostLimits(*connection.execute(query.filter_by(shop_id=shop_id, currency=currency)).first() or ())
+    row = connection.execute(query.filter_by(shop_id=shop_id, currency=currency)).first()
+    return CostLimits() if row is None else CostLimits(**row._asdict())
 
 
 def find_advance_headroom(connection: Connection, shop_id: ShopId, currency: str) -> int:

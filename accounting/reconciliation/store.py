@@ -96,7 +96,17 @@ class Cash:
 def find_operating_accounts(connection: Connection, key: str | None) -> list[OperatingAccount]:
     """Return the registered accounts, or those with one normalised account number."""
     return [
-        OperatingAccount(*row)
+        OperatingAccount(
+            bank_id=row.bank_id,
+            key=row.account_key,
+            account=row.account,
+            currency=row.currency,
+            opening_minor=row.opening_minor,
+            opening_day=row.opening_day,
+            added_at=row.added_at,
+            ended_at=row.ended_at,
+            purpose=row.purpose,
+        )
         for row in connection.execute(
             text("""
                 SELECT bank_id, account_key, account, currency, opening_minor, opening_day, added_at,
@@ -112,8 +122,15 @@ def find_operating_accounts(connection: Connection, key: str | None) -> list[Ope
 def find_statements(connection: Connection, account: OperatingAccount) -> list[Statement]:
     """Return an account's closed statements, ordered by day and sequence number."""
     return [
-        Statement(*row)
-        for row in connection.execute(
+        Statement(
+            first_day=first_day,
+            last_day=last_day,
+            opening_minor=opening_minor,
+            closing_minor=closing_minor,
+            is_complete=is_complete,
+            sequence=sequence,
+        )
+        for first_day, last_day, opening_minor, closing_minor, is_complete, sequence in connection.execute(
             text(f"""
                 SELECT first_day, last_day, opening_minor, closing_minor, {HAS_ALL_LINES}, sequence
                 FROM bank_statements AS s

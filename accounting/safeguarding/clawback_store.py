@@ -5,9 +5,9 @@ A sale of 200.00 at 10 % is recalled on Monday, after its seller has withdrawn 5
 clawback has `amount` 180.00, `gross` 200.00 and `taken` 130.00, and Monday's `withdrawable` is 130.00.
 """
 
-from typing import Final
+from typing import Any, Final
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 from accounting.safeguarding.cutoff_store import LATER_ENTRIES, MIDNIGHT, POSTINGS, SIDES, Cutoff, counted_sql
 from accounting.safeguarding.decisions import Clawback
@@ -17,10 +17,34 @@ from infra.postgres.lookups import FENCE
 
 def find_later_clawbacks(connection: Connection, cutoff: Cutoff) -> list[Clawback]:
     """Return them in the order of their booking. Only those of recalls and chargebacks count."""
-    return [
-        Clawback._make([*stored, int(withdrawable), int(deducted)])
-        for *stored, withdrawable, deducted in connection.execute(text(_CLAWBACKS), cutoff)
-    ]
+    return [_as_clawback(row) for row in connection.execute(text(_CLAWBACKS), cutoff)]
+
+
+def _as_clawback(row: Row[*tuple[Any, ...]]) -> Clawback:
+    (
+        shop_id,
+        seller_id,
+        payment_id,
+        hold_id,
+        made_at,
+        amount_minor,
+        gross_minor,
+        taken_minor,
+        withdrawable_minor,
+        deducted_minor,
+    ) = row
+    return Clawback(
+        shop_id=shop_id,
+        seller_id=seller_id,
+        payment_id=payment_id,
+        hold_id=hold_id,
+        made_at=made_at,
+        amount_minor=amount_minor,
+        gross_minor=gross_minor,
+        taken_minor=taken_minor,
+        withdrawable_minor=int(withdrawable_minor),
+        deducted_minor=int(deducted_minor),
+    )
 
 
 _OF_SELLERS: Final = f"""

@@ -64,7 +64,7 @@ class Unfunded:
     to_claw_back_minor: int = 0
 
     def __add__(self, other: "Unfunded") -> "Unfunded":
-        return Unfunded(*[getattr(self, name) + getattr(other, name) for name in self.__slots__])
+        return Unfunded(**{name: getattr(self, name) + getattr(other, name) for name in self.__slots__})
 
 
 def allocate_missing(order: OrderBalances) -> Unfunded:

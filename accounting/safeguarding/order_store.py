@@ -6,7 +6,6 @@ released, and 30.00 were then recalled, it has `missing` 30.00 and `reversed` 30
 """
 
 from collections.abc import Iterator, Mapping
-from decimal import Decimal
 from typing import Final
 
 from sqlalchemy import Connection, text
@@ -35,7 +34,18 @@ def find_unfunded_orders(connection: Connection, cutoff: Cutoff) -> Iterator[Ord
     options = {"yield_per": _ORDERS_PER_FETCH}
     with connection.execute(text(_ORDERS), cutoff, execution_options=options) as rows:
         for row in rows:
-            yield OrderBalances._make([int(value) if isinstance(value, Decimal) else value for value in row])
+            yield OrderBalances(
+                shop_id=row.shop_id,
+                payment_id=row.payment_id,
+                missing_minor=int(row.missing),
+                reversed_minor=int(row.reversed),
+                received_minor=int(row.received),
+                recovered_minor=int(row.recovered),
+                held_minor=int(row.held),
+                refundable_minor=int(row.refundable),
+                reversed_refunds_minor=int(row.reversed_refunds),
+                uncaptured_minor=None if row.uncaptured is None else int(row.uncaptured),
+            )
 
 
 def settlement_lines_sql(payment_id: str) -> str:
@@ -147,7 +157,7 @@ _BALANCES: Final = f"""
     GROUP BY shop_id, payment_id
 """
 
-# Step 4: what `clearing` has for those that are not simply paid. The columns are those of `OrderBalances`.
+# Step 4: what `clearing` has for those that are not simply paid.
 _ORDERS: Final = f"""
     SELECT orders.*, in_clearing.* FROM ({_BALANCES}) AS orders CROSS JOIN LATERAL (
         SELECT coalesce(-sum(l.gross_minor) FILTER (WHERE l.settles_refund AND s.counted_at IS NULL), 0),

@@ -73,8 +73,8 @@ def find_operator_funds_booked(
 ) -> Sequence[Item]:
     """Return the operator's funds paid in or withdrawn (negative) on a day, or since another day."""
     return [
-        Item(*row)
-        for row in connection.execute(
+        Item(what=kind, id=statement_line, amount_minor=amount_minor)
+        for kind, statement_line, amount_minor in connection.execute(
             text("""
                 SELECT p.kind, coalesce(c.statement_line, d.statement_line),
                        CASE p.kind WHEN 'own_money_in' THEN p.amount_minor ELSE -p.amount_minor END

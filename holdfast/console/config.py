@@ -45,8 +45,13 @@ def load_console_settings() -> Settings:
 
 
 def listener_of(settings: Settings) -> Listener:
-    tls = settings.console_tls_certificate, settings.console_tls_key
-    return Listener("console", settings.console_address, settings.console_port, *tls)
+    return Listener(
+        name="console",
+        address=settings.console_address,
+        port=settings.console_port,
+        tls_certificate=settings.console_tls_certificate,
+        tls_key=settings.console_tls_key,
+    )
 
 
 def read_exposure(settings: Settings) -> Exposure:

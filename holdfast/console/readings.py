@@ -83,13 +83,24 @@ class Readings:
     def _take(self, engine: Engine) -> None:
         try:
             with engine.connect() as connection:
-                figures = (self._flows.read(connection), read_due(connection), read_delays(connection))
+                flows = self._flows.read(connection)
+                due = read_due(connection)
+                delays = read_delays(connection)
                 incoming = read_incoming_parts(connection)
                 at = read_now(connection)
         except SQLAlchemyError as error:
             log.warning("console_reading_failed", error=type(error).__name__)
             return
-        self._last = Reading(at, *figures, incoming, *self._read_queues())
+        queues, queues_problem = self._read_queues()
+        self._last = Reading(
+            at=at,
+            flows=flows,
+            due=due,
+            delays=delays,
+            incoming=incoming,
+            queues=queues,
+            queues_problem=queues_problem,
+        )
         self._taken = time.monotonic()
 
     def _read_queues(self) -> tuple[dict[str, int], str]:

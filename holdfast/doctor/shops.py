@@ -177,7 +177,15 @@ def _ask(
     for look in look_at_queues(connection, by_queue):
         match look:
             case Seen():
-                waiting.append(_Waiting(*by_queue[look.queue], look.messages, look.consumers))
+                shop_id, refused_count = by_queue[look.queue]
+                waiting.append(
+                    _Waiting(
+                        shop_id=shop_id,
+                        refused=refused_count,
+                        messages=look.messages,
+                        consumers=look.consumers,
+                    )
+                )
             case NotAllowed():
                 refused.append(look)
             case Missing():

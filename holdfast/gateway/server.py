@@ -25,8 +25,13 @@ def main() -> int:
 
 
 def _configure(settings: Settings) -> Service:
-    tls = settings.api_tls_certificate, settings.api_tls_key
-    listener = Listener(_NAME, settings.api_address, settings.api_port, *tls)
+    listener = Listener(
+        name=_NAME,
+        address=settings.api_address,
+        port=settings.api_port,
+        tls_certificate=settings.api_tls_certificate,
+        tls_key=settings.api_tls_key,
+    )
     proxies = read_proxies(listener, settings.api_proxies)
 
     def create(given: Resources) -> ASGIApp:

@@ -12,7 +12,7 @@ from holdfast.sandbox.ports import choose_ports
 
 def main() -> None:
     """Run with the arguments RUN_FOLDER and LOG_FOLDER."""
-    folders = Folders(*map(Path, sys.argv[1:3]))
+    folders = Folders(run=Path(sys.argv[1]), log=Path(sys.argv[2]))
 
     def metrics_port(instance: str) -> int | None:
         # Each process gets its own port, unless the caller set one for all (0 for none).

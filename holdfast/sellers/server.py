@@ -27,8 +27,13 @@ def main() -> int:
 
 
 def _configure(settings: Settings) -> Service:
-    tls = settings.sellers_tls_certificate, settings.sellers_tls_key
-    listener = Listener(_NAME, settings.sellers_address, settings.sellers_port, *tls)
+    listener = Listener(
+        name=_NAME,
+        address=settings.sellers_address,
+        port=settings.sellers_port,
+        tls_certificate=settings.sellers_tls_certificate,
+        tls_key=settings.sellers_tls_key,
+    )
     exposure = check_exposure(listener, settings.sellers_proxies, settings.sellers_url)
     if exposure.origin == f"http://localhost:{listener.port}":
         # Passkeys need the name, but shops' files from an earlier sandbox have the address.

@@ -74,7 +74,7 @@ def find_enrolment(connection: Connection, link: LiveLink) -> Enrolment | None:
     """Return the state of the seller's password; None if they have not enrolled."""
     query = select(*sellers.c[Enrolment._fields]).filter_by(shop_id=link.shop_id, seller_id=link.seller_id)
     row = connection.execute(query).one_or_none()
-    return None if row is None else Enrolment(*row)
+    return None if row is None else Enrolment(**row._asdict())
 
 
 class PasskeyState(NamedTuple):
@@ -93,7 +93,10 @@ def read_passkey_state(connection: Connection, link: LiveLink) -> PasskeyState:
         .outerjoin_from(shops, sellers, and_(s.shop_id == shops.c.shop_id, s.seller_id == link.seller_id))
         .where(shops.c.shop_id == link.shop_id)
     )
-    return PasskeyState(*connection.execute(query).one())
+    row = connection.execute(query).one()
+    return PasskeyState(
+        is_required=row.require_passkey, id=row.passkey_id, host=row.passkey_host, set_at=row.passkey_set_at
+    )
 
 
 def has_waiting_change(connection: Connection, link: LiveLink) -> bool:

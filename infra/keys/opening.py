@@ -116,9 +116,11 @@ def _verify_passkeys(
     """).execution_options(yield_per=_ROWS_AT_ONCE)
     count = 0
     broken: list[str] = []
-    for shop_id, seller_id, *stored in connection.execute(query, {"since": since}):
+    rows = connection.execute(query, {"since": since})
+    for shop_id, seller_id, credential_id, host, set_at, encrypted in rows:
         count += 1
-        if decrypt_passkey(vault, shop_id, seller_id, StoredPasskey(*stored)) is None:
+        stored = StoredPasskey(credential_id=credential_id, host=host, set_at=set_at, encrypted=encrypted)
+        if decrypt_passkey(vault, shop_id, seller_id, stored) is None:
             broken.append(f"the passkey of {shop_id}/{seller_id} was replaced")
     return count, broken
 

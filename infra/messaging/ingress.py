@@ -330,7 +330,8 @@ class Ingress:
             self._remember_key(read, verified.key.key_id)
         is_agent = AGENT_SCOPE in verified.key.scopes
         if wrong := _check_ids(delivery, read.envelopes, verified.webhook_id, is_agent=is_agent):
-            return Refusal(*wrong, f"{kind}s/{sender_id}")
+            reason, detail = wrong
+            return Refusal(reason=reason, detail=detail, signed_by=f"{kind}s/{sender_id}")
         if delivery.attempt == 0:
             # A retry's time in a delay lane does not count as waiting for a worker.
             batch.sent.append((delivery.queue_name, verified.timestamp))

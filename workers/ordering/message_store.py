@@ -81,4 +81,4 @@ def take_overdue_messages(
         """),
         {"queues": list(queues), "grace": grace_seconds, "limit": limit},
     )
-    return [PendingMessage(*row) for row in rows]
+    return [PendingMessage(**row._asdict()) for row in rows]

@@ -49,7 +49,10 @@ def find_recovery(connection: Connection) -> Recovery:
                    WHERE NOT EXISTS (SELECT FROM forgotten WHERE forgotten_until >= since))),
                (SELECT max(finished_at) FROM replays)
     """)
-    return Recovery(*connection.execute(query).one())
+    is_unchecked, awaits_replay, outage_at, replayed_at = connection.execute(query).one()
+    return Recovery(
+        is_unchecked=is_unchecked, awaits_replay=awaits_replay, outage_at=outage_at, replayed_at=replayed_at
+    )
 
 
 def restore_point_sql(booked_at: str) -> str:

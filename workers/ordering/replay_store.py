@@ -33,7 +33,7 @@ def find_replay_position(connection: Connection) -> ReplayPosition | None:
     row = connection.execute(
         text("SELECT since, reached_at FROM replays WHERE state IN ('asked', 'in_order')")
     ).one_or_none()
-    return None if row is None else ReplayPosition(*row)
+    return None if row is None else ReplayPosition(**row._asdict())
 
 
 def find_all_processed_until(connection: Connection) -> datetime | None:

@@ -431,7 +431,17 @@ def take_ready_commands(
         """),
         {"queues": list(watermarks), "times": list(watermarks.values()), "limit": limit},
     )
-    return [DeferredCommand(*row[:-1]) for row in sorted(rows, key=lambda row: row.deferred_at)]
+    return [
+        DeferredCommand(
+            queue=row.queue,
+            command=row.command,
+            ids=row.ids,
+            awaits=row.awaits,
+            since=row.since,
+            subject=row.subject,
+        )
+        for row in sorted(rows, key=lambda row: row.deferred_at)
+    ]
 
 
 # The latest end of a refund period that has passed. Each distinct length of period costs two index probes.

@@ -71,7 +71,7 @@ def find_attempts_of_sellers(connection: Connection, sellers: Collection[SellerK
         """),
         {"shops": [shop for shop, _ in sellers], "sellers": [seller for _, seller in sellers]},
     )
-    return [OpenAttempt(*row) for row in rows]
+    return [OpenAttempt(**row._asdict()) for row in rows]
 
 
 class WaitingAttempt(NamedTuple):

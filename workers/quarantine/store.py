@@ -231,4 +231,4 @@ def lock_open(
     if after is not None:
         query = query.where(_M.record_id > after)
     rows = connection.execute(query.order_by(_M.record_id).limit(limit).with_for_update())
-    return [Record(*row) for row in rows]
+    return [Record(**row._asdict()) for row in rows]

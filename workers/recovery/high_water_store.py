@@ -137,14 +137,13 @@ def try_mark_lock(connection: Connection) -> bool:
 
 def find_server(connection: Connection) -> Server:
     """Query the server's start time and the database's identity."""
-    return Server(
-        *connection.execute(
-            text("""
+    now, started_at, database_oid = connection.execute(
+        text("""
                 SELECT clock_timestamp(), pg_postmaster_start_time(),
                        (SELECT CAST(oid AS bigint) FROM pg_database WHERE datname = current_database())
             """)
-        ).one()
-    )
+    ).one()
+    return Server(now=now, started_at=started_at, database_oid=database_oid)
 
 
 def find_identity(connection: Connection) -> Identity:
@@ -228,7 +227,10 @@ def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
         """),
         {"characters": _SUBJECT_CHARACTERS, "most": _ACTIONS_AT_MOST, "reach": _ACTIONS_REACH},
     )
-    return tuple(ListedAction(*row) for row in rows)
+    return tuple(
+        ListedAction(at=acted_at, operator=operator, action=action, subject=subject)
+        for acted_at, operator, action, subject in rows
+    )
 
 
 def find_forgotten_actions(
@@ -329,7 +331,10 @@ def find_last_checkpoint(connection: Connection) -> LastCheckpoint | None:
         """),
         {"all_shops": ALL_SHOPS},
     ).one_or_none()
-    return None if row is None else LastCheckpoint(*row)
+    if row is None:
+        return None
+    now, at, is_of_this_server, outage_until = row
+    return LastCheckpoint(now=now, at=at, is_of_this_server=is_of_this_server, outage_until=outage_until)
 
 
 def adopt_marks(connection: Connection, marks: Sequence[HighWaterMark], forgotten_id: UUID) -> None:

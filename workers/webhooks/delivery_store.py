@@ -260,7 +260,7 @@ def read_undelivered(connection: Connection, shop_id: ShopId) -> Iterator[list[S
     values = {"shop": shop_id, "test": TEST_EVENT}
     with connection.execute(statement, values, execution_options={"yield_per": _PAGE}) as rows:
         for page in rows.partitions(_PAGE):
-            yield [StoredEvent(*row) for row in page]
+            yield [StoredEvent(**row._asdict()) for row in page]
 
 
 def delete_deliveries(connection: Connection, shop_id: ShopId) -> None:

@@ -58,8 +58,16 @@ def lock_shop(connection: Connection, shop_id: ShopId) -> State | None:
         """),
         values,
     ).first()
-    return (
-        None if row is None else State(shop_id, Endpoint(row.url, tuple(row.types), row.facts_only), *row[3:])
+    if row is None:
+        return None
+    return State(
+        shop_id=shop_id,
+        endpoint=Endpoint(row.url, tuple(row.types), row.facts_only),
+        sender_id=row.sender_id,
+        failure_score=row.failure_score,
+        probe_at=row.probe_at,
+        checked_until=row.checked_until,
+        now=row.clock_timestamp,
     )
 
 

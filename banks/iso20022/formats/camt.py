@@ -85,7 +85,13 @@ def read_statements(
     for name, element in read_elements(path, (*_STATEMENTS, _ENTRY, _DETAIL, _HEADER)):
         if name == _HEADER:
             fields = Fields(element)
-            header = _Header(element.getparent(), fields.first("MsgId"), *_paging(fields, "MsgPgntn/"))
+            page, is_last_page = _paging(fields, "MsgPgntn/")
+            header = _Header(
+                parent=element.getparent(),
+                message_id=fields.first("MsgId"),
+                page=page,
+                is_last_page=is_last_page,
+            )
         elif name == _DETAIL:
             entry = next(element.iterancestors(f"{{*}}{_ENTRY}"), None)
             if entry is None:

@@ -38,7 +38,7 @@ class UnprovenLoss(NamedTuple):
 def find_unproven_losses(connection: Connection) -> list[UnprovenLoss]:
     """Return the data losses that leave unsent payments in doubt, oldest first."""
     query = text(f"SELECT {', '.join(UnprovenLoss._fields)} FROM unproven_losses ORDER BY until")
-    return [UnprovenLoss(*row) for row in connection.execute(query)]
+    return [UnprovenLoss(**row._asdict()) for row in connection.execute(query)]
 
 
 def is_unchecked(connection: Connection) -> bool:
@@ -60,7 +60,10 @@ def find_losses_to_confirm(connection: Connection) -> list[OpenLoss]:
         SELECT forgotten_id, forgotten_from, forgotten_until FROM forgotten
         WHERE state <> 'ended' AND EXISTS (SELECT FROM connector.journal)
     """)
-    return [OpenLoss(*row) for row in connection.execute(query)]
+    return [
+        OpenLoss(forgotten_id=row.forgotten_id, since=row.forgotten_from, until=row.forgotten_until)
+        for row in connection.execute(query)
+    ]
 
 
 def record_proof(

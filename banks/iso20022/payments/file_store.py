@@ -69,7 +69,16 @@ def find_exchange(connection: Connection) -> Exchange | None:
             FROM connector.journal
         """)
     ).one_or_none()
-    return None if row is None else Exchange(*row)
+    if row is None:
+        return None
+    sent_at, received_at, unfiled_payments, waiting_files, unknown_files = row
+    return Exchange(
+        sent_at=sent_at,
+        received_at=received_at,
+        unfiled_payments=unfiled_payments,
+        waiting_files=waiting_files,
+        unknown_files=unknown_files,
+    )
 
 
 class BankFileRow(TypedDict):

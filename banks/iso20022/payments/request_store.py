@@ -7,9 +7,9 @@ and only the requester, who holds the private half of `reply_key` in memory, can
 import json
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 LAPSE_SECONDS: Final = 60
 # How long a failed download can be repeated.
@@ -60,15 +60,28 @@ def may_be_restored(connection: Connection, requested_at: datetime) -> bool:
     return bool(connection.scalar(query, {"at": requested_at}))
 
 
+def _as_request(row: Row[*tuple[Any, ...]]) -> FileRequest:
+    request_id, reply_key, operator, message_id, is_live, has_ended, problem = row
+    return FileRequest(
+        request_id=request_id,
+        reply_key=reply_key,
+        operator=operator,
+        message_id=message_id,
+        is_live=is_live,
+        has_ended=has_ended,
+        problem=problem,
+    )
+
+
 def find_request(connection: Connection, reply_key: str) -> FileRequest | None:
     row = connection.execute(text(f"{_REQUESTS} WHERE reply_key = :key"), {"key": reply_key}).one_or_none()
-    return None if row is None else FileRequest(*row)
+    return None if row is None else _as_request(row)
 
 
 def find_open_requests(connection: Connection) -> list[FileRequest]:
     """Return the requests that have not ended, oldest first, including those that have lapsed."""
     rows = connection.execute(text(f"{_REQUESTS} WHERE ended_at IS NULL ORDER BY request_id"))
-    return [FileRequest(*row) for row in rows]
+    return [_as_request(row) for row in rows]
 
 
 def is_open(connection: Connection, request: FileRequest) -> bool:

@@ -361,10 +361,13 @@ class PaymentWriter:
             account=debtor_account(self._profile, file["account"], file["currency"]),
             service_level=file["service_level"],
             instant=file["instant"],
-            payments=[
-                Payment(row["end_to_end_id"], row["amount_minor"], *open_payee(self._vault, row))
-                for row in payments
-            ],
+            payments=[self._describe_payment(row) for row in payments],
+        )
+
+    def _describe_payment(self, row: Mapping[str, Any]) -> Payment:
+        payee, text = open_payee(self._vault, row)
+        return Payment(
+            end_to_end_id=row["end_to_end_id"], amount_minor=row["amount_minor"], payee=payee, text=text
         )
 
 

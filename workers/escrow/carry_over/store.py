@@ -51,7 +51,10 @@ def find_enrolments(
         """),
         {"shop": shop_id, "sellers": text_array([*seller_ids])},
     )
-    return [Enrolment(*row) for row in rows]
+    return [
+        Enrolment(seller_id=seller_id, enrolled_at=enrolled_at, is_erased=is_erased)
+        for seller_id, enrolled_at, is_erased in rows
+    ]
 
 
 def find_known_sellers(
@@ -106,7 +109,7 @@ def find_carried_balances(connection: Connection, shop_id: ShopId) -> list[Carri
         """),
         {"shop": shop_id},
     )
-    return [CarriedBalance(*row) for row in rows]
+    return [CarriedBalance(**row._asdict()) for row in rows]
 
 
 def find_used_credit_id(connection: Connection, credit_keys: Collection[UUID]) -> str | None:

@@ -12,10 +12,9 @@ from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, manual_claw
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
-from ledger.commission import Commission
 from ledger.ids import OrderId
 from workers.escrow.clawbacks.decisions import ReleasedShare
-from workers.escrow.holds.commission_store import commission_sql
+from workers.escrow.holds.commission_store import as_commission, commission_sql
 from workers.payout.refunds.store import UnsentPart
 
 
@@ -143,7 +142,7 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
             fee_minor=row.fee_minor,
             is_disputed=row.is_disputed,
             share=ReleasedShare(
-                int(row.unrecovered), int(row.fee_to_return), Commission(*row.commission), int(row.manual)
+                int(row.unrecovered), int(row.fee_to_return), as_commission(row.commission), int(row.manual)
             ),
             clawbacks=row.clawbacks,
             parts=row.parts,

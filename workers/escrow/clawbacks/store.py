@@ -23,10 +23,9 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import claims, holds, payments, receivables, sellers
-from ledger.commission import Commission
 from ledger.ids import OrderId, SellerId, ShopId, derive_id
 from workers.escrow.clawbacks.decisions import ReleasedShare
-from workers.escrow.holds.commission_store import commission_sql
+from workers.escrow.holds.commission_store import as_commission, commission_sql
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +89,7 @@ def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
         """),
         {"id": hold_id},
     ).one()
-    return ReleasedShare(int(row.seller), int(row.fee), Commission(*row.commission), int(row.manual))
+    return ReleasedShare(int(row.seller), int(row.fee), as_commission(row.commission), int(row.manual))
 
 
 def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) -> list[Clawback]:
@@ -393,7 +392,7 @@ def find_unrecovered_share(connection: Connection, hold_id: UUID) -> int:
     ).one()
     if hold.state == "cancelled":
         return 0
-    fee_to_come = 0 if hold.state == "released" else Commission(*hold.commission).on(hold.left_minor)
+    fee_to_come = 0 if hold.state == "released" else as_commission(hold.commission).on(hold.left_minor)
     return max(0, int(hold.unrecovered_minor) - fee_to_come)
 
 

@@ -27,7 +27,10 @@ def find_deferred(connection: Connection, key: EventKey) -> DeferredRefund:
         FROM pending_events AS e WHERE (source, event_id) = (:source, :id)
     """)
     row = connection.execute(query, {"source": source, "id": event_id}).one_or_none()
-    return DeferredRefund() if row is None else DeferredRefund(*row)
+    if row is None:
+        return DeferredRefund()
+    restored_to, is_set_aside = row
+    return DeferredRefund(restored_to=restored_to, is_set_aside=is_set_aside)
 
 
 def may_have_paid_withdrawal(connection: Connection, key: SellerCurrency) -> bool:

@@ -97,7 +97,7 @@ def find_in_force(connection: Connection, *, limit: int) -> tuple[Interruption, 
 def find_outage_delay(connection: Connection) -> OutageDelay | None:
     """Return the total delay by the outages that stop releases now, and by those that they prolong."""
     row = connection.execute(text(OUTAGE_DELAY_SQL)).one_or_none()
-    return None if row is None else OutageDelay(*row)
+    return None if row is None else OutageDelay(**row._asdict())
 
 
 def restore_lost(connection: Connection, known: Iterable[Interruption], *, now: datetime) -> None:

@@ -48,7 +48,7 @@ def find_shipments(connection: Connection, payment_id: UUID) -> list[Shipment]:
         """),
         {"id": payment_id},
     )
-    return [Shipment(*row) for row in rows]
+    return [Shipment(**row._asdict()) for row in rows]
 
 
 def may_have_lost_terms(connection: Connection, shop_id: str) -> bool:
@@ -108,7 +108,10 @@ def find_postponed(
         """),
         {"shop": shop_id, "order": order_id, "since": since, "until": until, "limit": limit},
     )
-    return [PostponedOrder(*row) for row in rows]
+    return [
+        PostponedOrder(order_id=postponed_id, hold_ids=hold_ids, deliver_by=deliver_by, among=among)
+        for postponed_id, hold_ids, deliver_by, among in rows
+    ]
 
 
 def lock_running(connection: Connection, hold_ids: Iterable[UUID]) -> dict[str, list[UUID]]:

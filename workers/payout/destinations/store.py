@@ -285,7 +285,18 @@ def find_added_since(connection: Connection, shop_id: ShopId, since: datetime) -
         """),
         {"shop": shop_id, "since": since},
     )
-    return [AddedAccount(*row) for row in rows]
+    return [
+        AddedAccount(
+            seller=seller_id,
+            destination_id=destination_id,
+            destination=masked,
+            added_at=added_at,
+            removed_at=removed_at,
+            enrolled_at=enrolled_at,
+            frozen=is_frozen,
+        )
+        for seller_id, destination_id, masked, added_at, removed_at, enrolled_at, is_frozen in rows
+    ]
 
 
 def find_active_shops(connection: Connection, shop_ids: Iterable[str]) -> set[str]:

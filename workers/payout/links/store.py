@@ -85,7 +85,7 @@ def insert_links(connection: Connection, links: Sequence[Link]) -> dict[str, Lin
     new = {link.link_id: link for link in reversed(links)}
     insert_rows(connection, seller_links, [asdict(new[id_]) for id_ in sorted(new)], skip_existing=True)
     stored = connection.execute(select(*_LINK_COLUMNS).where(seller_links.c.link_id.in_(new)))
-    return {row.link_id: Link(*row) for row in stored}
+    return {row.link_id: Link(**row._asdict()) for row in stored}
 
 
 def find_live_link(connection: Connection, token: str) -> LiveLink | None:
@@ -101,7 +101,18 @@ def find_live_link(connection: Connection, token: str) -> LiveLink | None:
         """),
         {"id": link_id_of(token)},
     ).one_or_none()
-    return None if row is None else LiveLink(*row)
+    if row is None:
+        return None
+    link_id, shop_id, shop_name, seller_id, return_url, locale, expires_at = row
+    return LiveLink(
+        link_id=link_id,
+        shop_id=shop_id,
+        shop_name=shop_name,
+        seller_id=seller_id,
+        return_url=return_url,
+        locale=locale,
+        expires_at=expires_at,
+    )
 
 
 def find_linked(connection: Connection, arrivals: Sequence[Arrival]) -> list[bool]:

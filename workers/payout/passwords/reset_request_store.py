@@ -55,7 +55,7 @@ def find_latest(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
     query = select(_R.event_id, _R.requested_at, _R.ended_at, _R.is_declined).where(_WAS_ACCEPTED)
     query = query.filter_by(shop_id=shop_id, seller_id=seller_id).order_by(_R.requested_at.desc()).limit(1)
     row = connection.execute(query).first()
-    return None if row is None else StoredResetRequest(*row)
+    return None if row is None else StoredResetRequest(**row._asdict())
 
 
 def count_recent(

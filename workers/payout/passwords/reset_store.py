@@ -45,7 +45,14 @@ def lock_lockout(connection: Connection, shop_id: ShopId, seller_id: SellerId) -
     """Lock a seller's row and return the lockout state; None if the seller has not enrolled."""
     query = select(*sellers.c["failed_attempts", "locked_until", "locked_by_failures", "password_changed_at"])
     row = connection.execute(query.filter_by(shop_id=shop_id, seller_id=seller_id).with_for_update()).first()
-    return None if row is None else Lockout(*row)
+    if row is None:
+        return None
+    return Lockout(
+        failed_attempts=row.failed_attempts,
+        locked_until=row.locked_until,
+        locked_for_good=row.locked_by_failures,
+        password_changed_at=row.password_changed_at,
+    )
 
 
 def unlock_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> None:
@@ -265,7 +272,8 @@ def find_undecided(connection: Connection, shop_id: ShopId, seller_id: SellerId)
              LATERAL ({undecided_resets_sql("seller")}) AS undecided
         GROUP BY event_id ORDER BY 2 DESC, 1
     """)
-    return [Undecided(*row) for row in connection.execute(query, {"shop": shop_id, "seller": seller_id})]
+    rows = connection.execute(query, {"shop": shop_id, "seller": seller_id})
+    return [Undecided(event_id=event_id, at=at, is_refused=is_refused) for event_id, at, is_refused in rows]
 
 
 @dataclass(frozen=True, slots=True)

@@ -124,7 +124,8 @@ class EarlierReturn(NamedTuple):
 def find_returns(connection: Connection, credit_id: UUID) -> list[EarlierReturn]:
     """Return all returns of a credit, the oldest first."""
     query = select(*credit_returns.c[EarlierReturn._fields]).filter_by(credit_id=credit_id)
-    return [EarlierReturn(*row) for row in connection.execute(query.order_by(credit_returns.c.created_at))]
+    rows = connection.execute(query.order_by(credit_returns.c.created_at))
+    return [EarlierReturn(**row._asdict()) for row in rows]
 
 
 def find_last_return(connection: Connection, bank_id: str, statement_line: str) -> UUID | None:

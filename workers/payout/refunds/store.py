@@ -472,7 +472,10 @@ def find_over_netted(connection: Connection, payment_ids: Sequence[UUID]) -> lis
         """),
         {"ids": uuid_array(payment_ids)},
     )
-    return [OverNetted(*row) for row in rows]
+    return [
+        OverNetted(payment_id=payment_id, shop_id=shop_id, order_id=order_id, excess_minor=excess_minor)
+        for payment_id, shop_id, order_id, excess_minor in rows
+    ]
 
 
 def find_netted_refunds(connection: Connection, order: OverNetted) -> list[NettedRefund]:
@@ -484,7 +487,7 @@ def find_netted_refunds(connection: Connection, order: OverNetted) -> list[Nette
         .where(r.borne_minor > 0, r.state.in_(("waiting", "ready", "settled", "failed")))
         .order_by(r.requested_at.desc(), r.refund_key)
     )
-    return [NettedRefund(*row) for row in connection.execute(query)]
+    return [NettedRefund(**row._asdict()) for row in connection.execute(query)]
 
 
 def has_postings(connection: Connection, kind: PostingKind, cause_ids: Iterable[UUID]) -> bool:

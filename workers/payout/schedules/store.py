@@ -215,7 +215,7 @@ def find_undecided_balances(connection: Connection) -> list[SellerCurrency]:
             WHERE state = 'checking' AND schedule_id IS NOT NULL
         """)
     )
-    return [SellerCurrency(*row) for row in rows]
+    return [SellerCurrency(**row._asdict()) for row in rows]
 
 
 def find_available_without_credits(

@@ -57,4 +57,14 @@ def find_recalled_payments(connection: Connection) -> list[RecalledPayment]:
             ORDER BY end_to_end_id
         """)
     )
-    return [RecalledPayment(*row) for row in rows]
+    return [
+        RecalledPayment(
+            end_to_end_id=end_to_end_id,
+            differs=differs,
+            file=message_id,
+            amount_minor=amount_minor,
+            currency=currency,
+            is_open=is_open,
+        )
+        for end_to_end_id, differs, message_id, amount_minor, currency, is_open in rows
+    ]

@@ -134,7 +134,8 @@ class _ChangeLimits(Command):
         return None if new == old else _LimitChange(currency, old, new)
 
     def _show(self, context: Context) -> Result:
-        return Result(*self._read_limits(context), warning=self._warn_of_schedules(context))
+        data, text = self._read_limits(context)
+        return Result(data=data, text=text, warning=self._warn_of_schedules(context))
 
     def _warn_of_schedules(self, context: Context) -> str | None:
         """Return a warning if the limits of the given currency allow no scheduled payout."""

@@ -393,7 +393,11 @@ def approve_seller_payout(
     """
     proposed = _lock_proposed(work, payee, first_approver, mismatched_verdict)
     is_frozen = payee.seller in find_frozen(work.connection, [payee.seller])
-    keys = {payout.currency: SellerCurrency(*payee.seller, payout.currency) for payout in proposed.values()}
+    shop_id, seller_id = payee.seller
+    keys = {
+        payout.currency: SellerCurrency(shop_id=shop_id, seller_id=seller_id, currency=payout.currency)
+        for payout in proposed.values()
+    }
     locked = lock_available(work.connection, keys.values())
     available = deduct_holdbacks(work.connection, locked, now=work.certain_now)
     paid: dict[UUID, Proposed] = {}

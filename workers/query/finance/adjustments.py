@@ -129,15 +129,28 @@ def find_period_end_adjustments(
     local_end = midnight.astimezone(UTC)
     utc_end = end_of(day)
     first, last = sorted((local_end, utc_end))
-    around_both = (first - _MICROSECOND, last)
+    before_both = first - _MICROSECOND
     chargebacks = find_chargeback_adjustments(connection, shop_id, utc_end)
-    yield DatedAdjustments(AdjustmentKind.CHARGEBACKS, *around_both, chargebacks)
+    yield DatedAdjustments(
+        AdjustmentKind.CHARGEBACKS, made_at=before_both, reversed_at=last, amounts=chargebacks
+    )
     cash = find_bank_day_adjustments(connection, shop_id, day)
-    yield DatedAdjustments(AdjustmentKind.BANK_DAY, *around_both, cash)
+    yield DatedAdjustments(AdjustmentKind.BANK_DAY, made_at=before_both, reversed_at=last, amounts=cash)
     if local_end != utc_end:
         rows = connection.execute(text(_BOOKED_BETWEEN), {"shop": shop_id, "start": first, "end": last})
         sign = 1 if local_end < utc_end else -1
-        between = _add_up((Accounts(*accounts), sign * int(amount_minor)) for *accounts, amount_minor in rows)
+        amounts = []
+        for currency, posting_shop_id, seller_id, bank_account, debit, credit, amount_minor in rows:
+            accounts = Accounts(
+                currency=currency,
+                shop_id=posting_shop_id,
+                seller_id=seller_id,
+                bank_account=bank_account,
+                debit=debit,
+                credit=credit,
+            )
+            amounts.append((accounts, sign * int(amount_minor)))
+        between = _add_up(amounts)
         yield DatedAdjustments(AdjustmentKind.TIME_ZONE, local_end - _MICROSECOND, local_end, between)
 
 

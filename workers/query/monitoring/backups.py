@@ -77,7 +77,7 @@ class ExpectedBackup:
 
 
 def find_expected_backups(connection: Connection) -> list[ExpectedBackup]:
-    return [ExpectedBackup(*row) for row in connection.execute(text(_EXPECTED_BACKUPS))]
+    return [ExpectedBackup(**row._asdict()) for row in connection.execute(text(_EXPECTED_BACKUPS))]
 
 
 def read_uptime_seconds(connection: Connection) -> float:

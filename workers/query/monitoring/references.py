@@ -48,4 +48,7 @@ def find_shops_taking(connection: Connection, currency: str) -> list[ShopReferen
         ORDER BY shop_id
     """)
     rows = connection.execute(query, {"currency": currency, "recent": _RECENT_ORDERS})
-    return [ShopReferences(*row) for row in rows]
+    return [
+        ShopReferences(shop_id=shop_id, latest=bank_reference, prefixes=prefixes)
+        for shop_id, bank_reference, prefixes in rows
+    ]

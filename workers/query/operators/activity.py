@@ -160,4 +160,5 @@ def read_audits(connection: Connection) -> Audits:
             WHERE action = 'audited_in_full' ORDER BY acted_at DESC LIMIT 1
         """)
     ).one_or_none()
-    return Audits(passed_at, *(full or (None, None, None)))
+    full_at, full_by, full_ok = full or (None, None, None)
+    return Audits(passed_at=passed_at, full_at=full_at, full_by=full_by, full_ok=full_ok)

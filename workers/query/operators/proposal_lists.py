@@ -172,4 +172,13 @@ def _read_accounts(
         """),
         {"shop": shop_id, "sellers": text_array([*seller_ids])},
     )
-    return [_Account(*row) for row in rows]
+    return [
+        _Account(
+            seller=seller_id,
+            destination=destination_id,
+            masked=masked,
+            added_at=added_at,
+            is_removed=is_removed,
+        )
+        for seller_id, destination_id, masked, added_at, is_removed in rows
+    ]

@@ -562,20 +562,22 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
         f"SELECT '{kind}', count(*), min(since) FROM ({cases} LIMIT {COUNT_AT_MOST}) AS cases"
         for kind, cases in _CASES.items()
     )
-    found = {kind: rest for kind, *rest in connection.execute(text(sql), overdue.values(sql))}
-    deposits = find_missing_deposits(connection)
-    found[TaskKind.DEPOSITS] = [
-        len(deposits),
-        min((deposit.since for deposit in deposits), default=None),
-        deposits,
+    tasks = [
+        Task(kind=TaskKind(kind), count=count, since=since)
+        for kind, count, since in connection.execute(text(sql), overdue.values(sql))
     ]
+    deposits = find_missing_deposits(connection)
+    oldest_at = min((deposit.since for deposit in deposits), default=None)
+    tasks.append(Task(kind=TaskKind.DEPOSITS, count=len(deposits), since=oldest_at, deposits=deposits))
     shortfalls = find_shortfalls(connection, sum_awaited_debits(connection))
-    found[TaskKind.SHORTFALL] = [len(shortfalls), None, (), shortfalls]
-    found[TaskKind.PAYMENTS_TO_TAKE] = [0]
+    tasks.append(Task(kind=TaskKind.SHORTFALL, count=len(shortfalls), since=None, shortfalls=shortfalls))
     if to_take := find_payments_to_take(connection):
         count = min(to_take.waiting.count, COUNT_AT_MOST)
-        found[TaskKind.PAYMENTS_TO_TAKE] = [count, to_take.waiting.since, (), {}, to_take]
-    return [Task(kind, *found[kind]) for kind in TaskKind if found[kind][0]]
+        tasks.append(
+            Task(kind=TaskKind.PAYMENTS_TO_TAKE, count=count, since=to_take.waiting.since, to_take=to_take)
+        )
+    by_kind = {task.kind: task for task in tasks if task.count}
+    return [by_kind[kind] for kind in TaskKind if kind in by_kind]
 
 
 def find_cases(

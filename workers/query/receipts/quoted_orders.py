@@ -46,7 +46,15 @@ def find_quoted_orders(connection: Connection, entries: Sequence[Sequence[str]])
         references.update(reference for spans in spans_by_text for reference in spans.values())
     orders: dict[str, list[QuotedOrder]] = {}
     for row in connection.execute(text(_ORDERS), {"references": [*references]}):
-        orders.setdefault(comparable(row.bank_reference), []).append(QuotedOrder(*row))
+        order = QuotedOrder(
+            shop=row.shop_id,
+            order=row.order_id,
+            reference=row.bank_reference,
+            amount=row.amount_minor,
+            currency=row.currency,
+            is_unpaid=row.is_unpaid,
+        )
+        orders.setdefault(comparable(row.bank_reference), []).append(order)
     orders_by_entry = []
     for spans_by_text in spans_by_entry:
         matches = [order for spans in spans_by_text for order in _longest_matches(spans, orders)]

@@ -62,8 +62,16 @@ def find_returned_transfers(
     quoted = [_prefixes(credit.texts) for credit in credits_]
     sent: dict[str, list[SentTransfer]] = {}
     if prefixes := set[str]().union(*quoted):
-        for prefix, *transfer in connection.execute(text(_SENT), {"prefixes": sorted(prefixes)}):
-            sent.setdefault(prefix, []).append(SentTransfer(*transfer))
+        for row in connection.execute(text(_SENT), {"prefixes": sorted(prefixes)}):
+            transfer = SentTransfer(
+                end_to_end_id=row.end_to_end_id,
+                what=row.what,
+                shop=row.shop,
+                id=row.id,
+                amount=row.amount,
+                currency=row.currency,
+            )
+            sent.setdefault(row.prefix, []).append(transfer)
     candidates_by_credit = []
     for credit, credit_prefixes in zip(credits_, quoted, strict=True):
         transfers = (transfer for prefix in credit_prefixes for transfer in sent.get(prefix, ()))

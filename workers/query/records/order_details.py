@@ -13,10 +13,9 @@ from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import credits_like_sql, named_payment_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.lookups import FENCE, filter_sql
-from ledger.commission import Commission
 from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
-from workers.escrow.holds.commission_store import commission_sql
+from workers.escrow.holds.commission_store import as_commission, commission_sql
 from workers.query.listing.lists import ListFilter
 from workers.query.records.cases import CardCase, describe_case, find_cases, notices_of_sql
 from workers.query.records.disputes import DISPUTES, Dispute
@@ -124,11 +123,13 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
         **connection.execute(_DEDUCTED, payment).one()._asdict(),
         fees={hold.seller_id: _commission_minor(hold) for hold in holds},
         net_fees={hold.seller_id: int(hold.net_fee_minor) for hold in holds},
-        unapplied_payments=[UnappliedPayment(*row) for row in connection.execute(_UNAPPLIED, payment)],
+        unapplied_payments=[
+            UnappliedPayment(**row._asdict()) for row in connection.execute(_UNAPPLIED, payment)
+        ],
     )
 
 
 def _commission_minor(hold: Row[Any]) -> int:
     if hold.state not in {HoldState.HELD, HoldState.FROZEN}:
         return int(hold.fee_minor)
-    return Commission(*hold.commission).on(hold.amount_minor - hold.refunded_minor)
+    return as_commission(hold.commission).on(hold.amount_minor - hold.refunded_minor)

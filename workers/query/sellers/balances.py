@@ -307,12 +307,14 @@ def _list_movements(
     position: tuple[datetime, UUID], postings: Sequence[Any], cause: _Cause
 ) -> list[SellerMovement]:
     """Return the statement's lines for the postings of one cause."""
+    at, cause_id = position
     amounts = [(PostingKind(posting.kind), posting.amount_minor) for posting in postings]
     return [
         SellerMovement(
-            *position,
-            movement,
-            effect,
+            at=at,
+            cause_id=cause_id,
+            kind=movement,
+            amount_minor=effect,
             order_id=cause.order_id,
             withdrawal_id=cause.withdrawal_id,
             is_by_operators=cause.is_by_operators,

@@ -11,10 +11,9 @@ from sqlalchemy import ARRAY, BigInteger, Connection, RowMapping, func, literal_
 
 from accounting.facts import left_of_hold_sql
 from infra.postgres.tables import holds
-from ledger.commission import Commission
 from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
-from workers.escrow.holds.commission_store import commission_sql
+from workers.escrow.holds.commission_store import as_commission, commission_sql
 from workers.query.sellers.sales import Figures
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of
 
@@ -33,7 +32,7 @@ HELD_SALE_COLUMNS: Final = (
 
 def read_held_sale(hold: RowMapping) -> Figures:
     """Return an open hold's price, what was taken from it, and the commission on the rest."""
-    commission = Commission(*hold["commission"])
+    commission = as_commission(hold["commission"])
     taken_minor = commission.amount_minor - hold["left_minor"]
     return Figures(
         orders=1,
@@ -73,7 +72,7 @@ def sum_held_sales(connection: Connection, shop_id: ShopId, seller_id: SellerId,
     groups = connection.execute(select(open_holds, func.count()).group_by(*open_holds.c))
     paid = unpaid = frozen = HeldSum()
     for is_unpaid, state, left_minor, commission, count in groups:
-        fee_minor = Commission(*commission).on(left_minor)
+        fee_minor = as_commission(commission).on(left_minor)
         if is_unpaid:
             unpaid = _add(unpaid, left_minor * count, fee_minor * count)
         else:

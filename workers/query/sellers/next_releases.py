@@ -7,8 +7,7 @@ from datetime import datetime
 from sqlalchemy import Connection, text
 
 from accounting.journal.postings import SellerCurrency, key_arrays
-from ledger.commission import Commission
-from workers.escrow.holds.commission_store import commission_sql
+from workers.escrow.holds.commission_store import as_commission, commission_sql
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +45,6 @@ def find_next_releases(
     ):
         key = SellerCurrency(row.shop_id, row.seller_id, row.currency)
         unrefunded_minor = row.amount_minor - row.refunded_minor
-        net_minor = unrefunded_minor - Commission(*row.commission).on(unrefunded_minor)
+        net_minor = unrefunded_minor - as_commission(row.commission).on(unrefunded_minor)
         found[key] = NextRelease(row.release_at, net_minor + (found[key].amount_minor if key in found else 0))
     return found

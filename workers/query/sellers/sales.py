@@ -7,6 +7,7 @@ The figures come from the SQL function `seller_movements`. It and the facts that
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
+from decimal import Decimal
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -79,6 +80,11 @@ class PartialTotal(NamedTuple):
     next: datetime | None
 
 
+def _as_figures(sums: Sequence[Decimal]) -> Figures:
+    """Build `Figures` from the columns of `_SUMS`."""
+    return Figures(**{name: int(total) for name, total in zip(Figures._fields, sums, strict=True)})
+
+
 def find_sales(
     connection: Connection,
     shop_id: ShopId,
@@ -92,7 +98,7 @@ def find_sales(
     values = {"shop": shop_id, "seller": seller_id, "currency": currency}
     rows = connection.execute(_LIST, values | {"start": start, "end": end})
     return {
-        (at, cause_id): Sale(MovementKind(kind), order_id, Figures(*map(int, sums)))
+        (at, cause_id): Sale(MovementKind(kind), order_id, _as_figures(sums))
         for at, cause_id, kind, order_id, *sums in rows
     }
 
@@ -111,7 +117,7 @@ def sum_sales(
     rows = connection.execute(_TOTALS, values | {"starts": [*starts], "start": starts[0], "end": end})
     for seller_id, currency, number, *sums in rows:
         if (seller_id, currency) in wanted:
-            yield Total(seller_id, currency, starts[number - 1], Figures(*map(int, sums)))
+            yield Total(seller_id, currency, starts[number - 1], _as_figures(sums))
 
 
 def sum_first_sales(

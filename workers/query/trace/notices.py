@@ -49,7 +49,8 @@ class CardPayment(NamedTuple):
 
 def find_card_payments(connection: Connection, shop_id: ShopId, id_: str) -> list[CardPayment]:
     """Return the first payments with this case id or reference. It reads all of the shop's notices."""
-    return [CardPayment(*row) for row in connection.execute(_PAYMENTS, {"shop": shop_id, "id": id_})]
+    rows = connection.execute(_PAYMENTS, {"shop": shop_id, "id": id_})
+    return [CardPayment(**row._asdict()) for row in rows]
 
 
 def read_order_notices(connection: Connection, payment_ids: Sequence[UUID]) -> list[Row]:

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 from accounting.reconciliation.suspense import (
     is_booked_credit_sql,
@@ -246,7 +246,16 @@ def _read_as_id(wanted: str) -> Iterator[dict[str, object]]:
 
 
 def _read(connection: Connection, sql: str, values: dict[str, object]) -> list[Hit]:
-    return [Hit(*row) for row in connection.execute(text(f"{sql} LIMIT {MAX_HITS}"), values)]
+    return [_as_hit(row) for row in connection.execute(text(f"{sql} LIMIT {MAX_HITS}"), values)]
+
+
+def _as_hit(row: Row[*tuple[Any, ...]]) -> Hit:
+    what, owner, id_, matched, *details = row
+    # Some searches select no amount and time.
+    amount_minor, currency, at = details or (None, None, None)
+    return Hit(
+        what=what, owner=owner, id=id_, matched=matched, amount_minor=amount_minor, currency=currency, at=at
+    )
 
 
 def _by_event(connection: Connection, wanted: str) -> Iterator[Hit]:

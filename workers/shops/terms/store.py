@@ -51,7 +51,7 @@ def lock_terms(connection: Connection, shop_id: ShopId) -> Terms | None:
     """Lock a shop and return its terms; None if it is not registered."""
     terms = select(*(shops.c[field.name] for field in fields(Terms)))
     row = connection.execute(terms.filter_by(shop_id=shop_id).with_for_update()).one_or_none()
-    return None if row is None else Terms(*row)
+    return None if row is None else Terms(**row._asdict())
 
 
 def insert_shop(connection: Connection, shop_id: ShopId, terms: Terms) -> bool:

@@ -37,7 +37,15 @@ def find_in_review(connection: Connection, shop_id: ShopId, currency: str, *, li
         """),
         {"shop": shop_id, "currency": currency, "limit": limit},
     )
-    return [Listed(*row) for row in rows]
+    return [
+        Listed(
+            withdrawal=row.withdrawal_id,
+            seller=row.seller_id,
+            destination=row.destination_id,
+            amount=row.amount_minor,
+        )
+        for row in rows
+    ]
 
 
 def awaits_replay(connection: Connection) -> bool:
