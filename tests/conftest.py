@@ -49,7 +49,7 @@ given_servers.remove_sandbox_variables(os.environ, LOCAL)
 # Several processes start their servers at once, on a machine that may have other work.
 _TIMEOUT_SECONDS = 280
 # Characters: the assertion, and some lines before it.
-_TOLD_AT_ONCE = 3_000
+_PRINTED_CHARACTERS = 3_000
 
 
 @pytest.hookimpl(wrapper=True)
@@ -79,7 +79,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Print a failure of a parallel run immediately, since the summary is minutes away."""
     if report.failed and hasattr(report, "node"):
-        sys.stderr.write(f"\nfailed: {report.nodeid}\n{report.longreprtext[-_TOLD_AT_ONCE:]}\n")
+        sys.stderr.write(f"\nfailed: {report.nodeid}\n{report.longreprtext[-_PRINTED_CHARACTERS:]}\n")
 
 
 @pytest.hookimpl(optionalhook=True)

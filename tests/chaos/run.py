@@ -22,9 +22,9 @@ from tests.workflow_support.harness import database_engine
 from tests.workflow_support.system import WORKERS, Terminal
 
 _AUDIT_PAUSE_SECONDS = 0.5
-_LOOK_SECONDS = 0.5
+_POLL_SECONDS = 0.5
 # The audit check that is expected to fail from a data loss until payouts resume.
-_FORGOTTEN = "nothing_is_forgotten"
+_DATA_LOSS_CHECK = "nothing_is_forgotten"
 
 PrintLine = Callable[[str], None]
 
@@ -86,7 +86,7 @@ class Audits:
 
     def __init__(self, terminal: Terminal, data_loss_possible: threading.Event) -> None:
         self._terminal = terminal
-        self._forgetful = data_loss_possible
+        self._data_loss_possible = data_loss_possible
         self.done = 0
         self.without_database = 0
         self.violations: list[str] = []
@@ -96,7 +96,7 @@ class Audits:
             self.audit()
 
     def audit(self) -> None:
-        may_have_forgotten = self._forgetful.is_set()
+        may_have_lost_data = self._data_loss_possible.is_set()
         exit_code, output = self._terminal.run(["audit", "--json"])
         try:
             emitted = json.loads(output)
@@ -106,8 +106,10 @@ class Audits:
             return
         self.done += 1
         broken = {check["name"] for check in emitted["checks"] if not check["ok"]}
-        told_rightly = {_FORGOTTEN} if may_have_forgotten or self._forgetful.is_set() else set()
-        if broken - told_rightly or (exit_code == 0) == bool(broken):
+        expected_violations = (
+            {_DATA_LOSS_CHECK} if may_have_lost_data or self._data_loss_possible.is_set() else set()
+        )
+        if broken - expected_violations or (exit_code == 0) == bool(broken):
             self.violations.append(f"`holdfast audit` exited {exit_code}: {sorted(broken)}")
 
 
@@ -244,7 +246,7 @@ class _Run:
         deadline = time.monotonic() + self._options.settle_seconds
         left: dict[str, int] = {"nothing was looked at": 1}
         while left and time.monotonic() < deadline:
-            time.sleep(_LOOK_SECONDS)
+            time.sleep(_POLL_SECONDS)
             # A node that has just come back may still close a connection.
             with contextlib.suppress(*inspector.interruptions):
                 left = inspector.still_to_do()

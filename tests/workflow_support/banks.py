@@ -68,34 +68,34 @@ class UnreliableBank:
 
     def __init__(self) -> None:
         self.mood = "settle"
-        self.words: dict[str, BankStatus] = {}
+        self.statuses: dict[str, BankStatus] = {}
         self.returned: list[ReturnedTransfer] = []
 
     def submit(self, instruction: TransferInstruction) -> TransferAnswer:
         id_ = instruction.end_to_end_id
-        assert id_ not in self.words, "sent again, though the bank has it"
+        assert id_ not in self.statuses, "sent again, though the bank has it"
         if self.mood == "lose":
             return TransferAnswer(BankStatus.UNKNOWN)
-        self.words[id_] = {
+        self.statuses[id_] = {
             "settle": BankStatus.SETTLED,
             "reject": BankStatus.REJECTED,
             "accept": BankStatus.PENDING,
             "accept in silence": BankStatus.PENDING,
         }[self.mood]
-        return TransferAnswer(BankStatus.UNKNOWN if self.mood == "accept in silence" else self.words[id_])
+        return TransferAnswer(BankStatus.UNKNOWN if self.mood == "accept in silence" else self.statuses[id_])
 
     def find(self, end_to_end_id: str) -> TransferAnswer:
-        return TransferAnswer(self.words.get(end_to_end_id, BankStatus.NEVER_SEEN))
+        return TransferAnswer(self.statuses.get(end_to_end_id, BankStatus.NEVER_SEEN))
 
     def returns_after(self, position: int, limit: int) -> Sequence[ReturnedTransfer]:
         return [entry for entry in self.returned if entry.position > position][:limit]
 
     def decides(self, status: BankStatus) -> None:
         """Settle or reject everything that is pending."""
-        for id_ in [id_ for id_, kept in self.words.items() if kept is BankStatus.PENDING]:
-            self.words[id_] = status
+        for id_ in [id_ for id_, kept in self.statuses.items() if kept is BankStatus.PENDING]:
+            self.statuses[id_] = status
 
     def sends_back(self, end_to_end_id: str) -> None:
         """Return a settled transfer."""
-        self.words[end_to_end_id] = BankStatus.RETURNED
+        self.statuses[end_to_end_id] = BankStatus.RETURNED
         self.returned.append(ReturnedTransfer(next(_positions), end_to_end_id, "AC04"))

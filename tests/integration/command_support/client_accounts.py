@@ -59,7 +59,7 @@ def a_day_passes(
     return opening + sum(amounts)
 
 
-def relay_looks(harness: Harness, pause_on: PausePayoutsOn = PausePayoutsOn.SHORTFALL) -> None:
+def record_closed_days(harness: Harness, pause_on: PausePayoutsOn = PausePayoutsOn.SHORTFALL) -> None:
     with harness.engine.begin() as connection:
         close_statements(connection)
     Days(harness.engine, pause_on, settled_seconds=DAYS_LATER).record()

@@ -92,9 +92,9 @@ class Bank:
 
 
 @pytest.fixture
-def bank(set_up, harness, environment, broker_url, tmp_path):
+def bank(cli, harness, environment, broker_url, tmp_path):
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    added = set_up("bank", "account", "add", "sim", iso.OURS, "--currency", "EUR", "--purpose", "clients")
+    added = cli("bank", "account", "add", "sim", iso.OURS, "--currency", "EUR", "--purpose", "clients")
     assert added.exit_code == 0, added.err
     (tmp_path / "bank.toml").write_text(PROFILE.replace("haus", "sim").replace("Europe/Berlin", "UTC"))
     make_signing_key(tmp_path / "bank.key")

@@ -8,11 +8,11 @@ import psycopg
 import pytest
 from sqlalchemy import Engine
 
-from holdfast.cli import app as cli
+from holdfast.cli import app
 from infra.rabbitmq import declaring
 from tests.integration.command_support.command_runs import Holdfast, Ran
-from tests.integration.command_support.forgotten_transfers import ListingBank
-from tests.integration.command_support.proven import ROLES, House, Team, approvals, runner
+from tests.integration.command_support.lost_transfers import ListingBank
+from tests.integration.command_support.proven import ROLES, Staff, Team, approvals, runner
 from tests.integration.command_support.terminal import Logins, Terminal
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
@@ -33,7 +33,7 @@ def holdfast(
     def run(*arguments: str, stdin: str = "") -> Ran:
         monkeypatch.setattr("sys.stdin", StringIO(stdin))
         capsys.readouterr()
-        exit_code = cli.main(arguments)
+        exit_code = app.main(arguments)
         printed = capsys.readouterr()
         return Ran(exit_code, printed.out, printed.err)
 
@@ -53,7 +53,7 @@ def logins(database_url: str, engine: Engine) -> Iterator[Logins]:
 
 
 @pytest.fixture
-def set_up(
+def cli(
     request: pytest.FixtureRequest, holdfast: Terminal, database_url: str, migrated: set[str], logins: Logins
 ) -> Holdfast:
     """Return a function that runs commands on a migrated database that enforces logins; see `terminal.py`."""
@@ -74,7 +74,7 @@ def topology(broker_url: str) -> None:
 
 
 @pytest.fixture
-def platform(set_up: Holdfast, harness: Harness) -> SellersPlatform:
+def platform(cli: Holdfast, harness: Harness) -> SellersPlatform:
     """Return the sellers' platform of a new shop."""
     return harness.platform(harness.a_shop())
 
@@ -94,7 +94,7 @@ def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
 
 
 @pytest.fixture
-def house(staff: House, database_url: str) -> Iterator[House]:
+def back_office(staff: Staff, database_url: str) -> Iterator[Staff]:
     """Return `staff`, with the `approvals` process running."""
     with approvals(database_url):
         yield staff
@@ -108,8 +108,8 @@ def finalized() -> set[str]:
 
 @pytest.fixture
 def staff(
-    set_up: Holdfast, topology: None, database_url: str, run: Callable[..., Ran], finalized: set[str]
-) -> Iterator[House]:
+    cli: Holdfast, topology: None, database_url: str, run: Callable[..., Ran], finalized: set[str]
+) -> Iterator[Staff]:
     """Register the operators ada and ben, each with a database login, and enforce operator authentication."""
     team = Team(database_url, run)
     owner = team.owner()
@@ -124,7 +124,7 @@ def staff(
         contracted = owner("migrate", "--contract")
         assert contracted.exit_code == 0, contracted.err
         finalized.add(database_url)
-    yield House(owner, ada, ben, team)
+    yield Staff(owner, ada, ben, team)
     with psycopg.connect(database_url) as connection:
         connection.execute("UPDATE operators SET removed_at = now() WHERE removed_at IS NULL")
     team.dismiss()

@@ -126,7 +126,7 @@ def two_authenticated_operators(harness: Harness) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class House:
+class Staff:
     """Two operators with all roles, the tables' owner, and the `Team` that creates further logins."""
 
     owner: Person

@@ -120,11 +120,11 @@ class ModelComparison(RuleBasedStateMachine):
         assume(at_bank.order is None or len(at_bank.order.credits) == 1)
         at_bank.state = "unknown"
         if self.bank.mood in {"settle", "reject", "accept"}:
-            self.books.apply_bank_status(at_bank, self.bank.words[at_bank.end_to_end_id])
+            self.books.apply_bank_status(at_bank, self.bank.statuses[at_bank.end_to_end_id])
 
     def _bank_was_asked(self) -> None:
         for at_bank in self.books.at_bank:
-            bank_status = self.bank.words.get(at_bank.end_to_end_id)
+            bank_status = self.bank.statuses.get(at_bank.end_to_end_id)
             if at_bank.state in OPEN_AT_BANK and bank_status is not None:
                 self.books.apply_bank_status(at_bank, bank_status)
             elif at_bank.state in OPEN_AT_BANK and self._was_cancelled_for_a_debt(at_bank):

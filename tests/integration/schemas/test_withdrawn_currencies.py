@@ -23,7 +23,7 @@ def audit_findings(harness):
         return prove_inbox(connection, newest=None).broken
 
 
-def test_existing_money_in_a_retired_currency_can_be_refunded_and_paid_out(set_up, make_harness, monkeypatch):
+def test_existing_money_in_a_retired_currency_can_be_refunded_and_paid_out(cli, make_harness, monkeypatch):
     bank = ScriptedBank()
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -38,16 +38,16 @@ def test_existing_money_in_a_retired_currency_can_be_refunded_and_paid_out(set_u
     harness.send_buyer_requests(refund_requested(shop, order, {seller: 2_000}))
     harness.pass_protection(shop, order["order_id"])
     harness.fire_timers()
-    assert "130.00" in set_up("balances", "--shop", shop, "--seller", seller).out
+    assert "130.00" in cli("balances", "--shop", shop, "--seller", seller).out
     claim = ("claim", "add", "--shop", shop, "--seller", seller, "--why", "fraud")
-    assert set_up(*claim, "--amount", "30.00 BGN").out.startswith("clawed back 30.00 BGN")
+    assert cli(*claim, "--amount", "30.00 BGN").out.startswith("clawed back 30.00 BGN")
     harness.seller_withdraws(platform.withdraws(seller, 10_000, currency="BGN"))
     assert [(transfer.amount_minor, transfer.currency) for transfer in bank.submitted] == [
         (2_000, "BGN"),
         (10_000, "BGN"),
     ]
     assert audit_findings(harness) == ()
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_new_order_in_a_retired_currency_is_refused_and_can_be_corrected(harness):

@@ -25,12 +25,12 @@ pytestmark = pytest.mark.typed_names
 WHY = ("--why", "ticket 1")
 
 
-def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness):
+def test_in_production_one_operator_lowers_exposure_and_tolerance(back_office, harness):
     shop = harness.a_shop(prefix="LOW")
-    assert house.ada("operator", "production", "on", *WHY).exit_code == 0
+    assert back_office.ada("operator", "production", "on", *WHY).exit_code == 0
 
     def change(*options, currency="CNY"):
-        ran = house.ada("shop", "add", shop, *options, "--currency", currency, *WHY, "--json")
+        ran = back_office.ada("shop", "add", shop, *options, "--currency", currency, *WHY, "--json")
         assert ran.exit_code == 0, ran.err
         return ran.json.get("proposal")
 
@@ -41,7 +41,7 @@ def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness
         )
 
     raised = change("--exposure", "1000", "--tolerance", "50")
-    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert back_office.ben("proposal", "approve", str(raised)).exit_code == 0
     assert change("--exposure", "999") is None
     assert change("--exposure", "0", "--tolerance", "51") is not None
     assert change("--exposure", "0", "--fee-bps", "1") is not None
@@ -50,7 +50,7 @@ def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness
     assert change("--exposure", "0", "--tolerance", "0") is None
     assert limits() == (0, 0)
     raised = change("--refund-advance", "500", "--credit-limit", "100")
-    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert back_office.ben("proposal", "approve", str(raised)).exit_code == 0
     assert change("--refund-advance", "501") is not None
     assert change("--refund-advance", "0", "--credit-limit", "101") is not None
     assert change("--credit-limit", "0") is None
@@ -58,67 +58,75 @@ def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness
         (shop, "CNY", 500, 0, 0)
     ]
     raised = change("--return-after-days", "3", "--return-limit", "200")
-    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert back_office.ben("proposal", "approve", str(raised)).exit_code == 0
     assert change("--return-limit", "201") is not None
     assert change("--return-limit", "0", "--accept-overpayments") is not None
     assert change("--return-limit", "0") is None
-    new_shop = house.ada("shop", "add", fresh("new"), "--exposure", "0", "--currency", "CNY", "--json")
+    new_shop = back_office.ada("shop", "add", fresh("new"), "--exposure", "0", "--currency", "CNY", "--json")
     assert new_shop.exit_code or new_shop.json["state"] == "proposed"
 
 
-def test_both_spellings_of_a_command_share_one_policy_and_one_proposal(house, harness):
+def test_both_spellings_of_a_command_share_one_policy_and_one_proposal(back_office, harness):
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
     _, *arguments = claim(shop, seller, 200_000, "c-1")
-    new, old = (house.ada(spelling, *arguments, "--json").json for spelling in ("clawback", "claim"))
+    new, old = (back_office.ada(spelling, *arguments, "--json").json for spelling in ("clawback", "claim"))
     assert new == old
     number = str(new["proposal"])
-    assert house.ben("proposal", "show", number, "--json").json["command"] == "claim add"
+    assert back_office.ben("proposal", "show", number, "--json").json["command"] == "claim add"
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 0
-    assert house.ben("proposal", "approve", number).exit_code == 0
+    assert back_office.ben("proposal", "approve", number).exit_code == 0
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 1
 
     for spelling, kind, amount in (("limit", "clawbacks", 900_000), ("bound", "claims", 950_000)):
-        raised = house.ada(spelling, "set", kind, "--amount", str(amount), "--currency", "CNY", "--json").json
+        raised = back_office.ada(
+            spelling, "set", kind, "--amount", str(amount), "--currency", "CNY", "--json"
+        ).json
         assert raised["state"] == "proposed"
-        done = house.ben("proposal", "approve", str(raised["proposal"]), "--json").json
+        done = back_office.ben("proposal", "approve", str(raised["proposal"]), "--json").json
         assert (done["kind"], done["amount"]) == ("claims", amount)
 
 
-def test_approving_a_proposed_rejection_rejects_the_payout(house, harness):
+def test_approving_a_proposed_rejection_rejects_the_payout(back_office, harness):
     shop = harness.a_shop(fee_bps=1_000)
     harness.released_order(shop, splits={"s-1": 100_000})
-    sue = house.team.login("sue")
-    hired = house.ada("operator", "add", "sue", "--login", sue.login, "--role", "support", "--json").json
-    assert house.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
+    sue = back_office.team.login("sue")
+    hired = back_office.ada(
+        "operator", "add", "sue", "--login", sue.login, "--role", "support", "--json"
+    ).json
+    assert back_office.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
     harness.execute("UPDATE deployment SET production = false")
     account = ("shop", "destination", "add", shop, "main", "--file", "-", *WHY)
-    assert house.ada(*account, stdin=json.dumps(DESTINATION)).exit_code == 0
+    assert back_office.ada(*account, stdin=json.dumps(DESTINATION)).exit_code == 0
     payout = (shop, "p-1", *WHY)
-    proposed = house.ada("shop", "payout", "propose", *payout, "--from=fees", "--amount=1 CNY", "--to=main")
+    proposed = back_office.ada(
+        "shop", "payout", "propose", *payout, "--from=fees", "--amount=1 CNY", "--to=main"
+    )
     assert proposed.exit_code == 0, proposed.err
 
     rejection = sue("shop", "payout", "reject", *payout, "--json").json["proposal"]
-    assert house.ben("proposal", "approve", str(rejection), *WHY).exit_code == 0
+    assert back_office.ben("proposal", "approve", str(rejection), *WHY).exit_code == 0
     assert harness.value("SELECT state FROM shop_payouts WHERE shop_id = :s", s=shop) == "rejected"
 
 
-def test_adding_the_database_owner_as_an_operator_gives_a_warning(house, harness):
+def test_adding_the_database_owner_as_an_operator_gives_a_warning(back_office, harness):
     def operators():
-        with database_engine(house.owner.url) as engine, engine.connect() as connection:
+        with database_engine(back_office.owner.url) as engine, engine.connect() as connection:
             [found] = merge_by_name(check_operators(connection))
         return found
 
     harness.execute("UPDATE deployment SET production = true")
     # As if the owner had never been an operator, like on a production installation.
-    harness.execute("DELETE FROM operators WHERE login = :login", login=house.owner.login)
+    harness.execute("DELETE FROM operators WHERE login = :login", login=back_office.owner.login)
     assert operators().level == "ok"
-    proposed = house.ada("operator", "add", "root", "--login", house.owner.login, "--role", "admin", "--json")
+    proposed = back_office.ada(
+        "operator", "add", "root", "--login", back_office.owner.login, "--role", "admin", "--json"
+    )
     assert proposed.exit_code == 0
     assert "can bypass dual control" in proposed.err
     number = str(proposed.json["proposal"])
-    assert "can bypass dual control" in house.ben("proposal", "show", number).out
-    assert house.ben("proposal", "approve", number).exit_code == 0
+    assert "can bypass dual control" in back_office.ben("proposal", "show", number).out
+    assert back_office.ben("proposal", "approve", number).exit_code == 0
     assert operators().level == "warning"
     assert "owner's login" in operators().detail
 
@@ -166,16 +174,16 @@ def test_a_seller_is_frozen_while_approvals_is_down(staff, harness):
     assert "no operator" in staff.team.login("eve")(*freeze, "request").err
 
 
-def test_a_freeze_that_an_earlier_release_submitted_is_executed_alike(house, harness):
+def test_a_freeze_that_an_earlier_release_submitted_is_executed_alike(back_office, harness):
     shop = harness.a_shop()
     harness.released_order(shop, splits={SELLER: 100})
     for options in ({"reason": "review"}, {"reason": "legal", "silent": True}):
-        with psycopg.connect(house.ada.url) as connection:
+        with psycopg.connect(back_office.ada.url) as connection:
             [(number,)] = connection.execute(
                 "SELECT give_instruction('seller freeze', %s, NULL, 'ticket 1', false)",
                 [Jsonb({"shop": shop, "seller": SELLER, **options})],
             )
-        assert wait_until_judged(house.ada.url, number) == "done"
+        assert wait_until_judged(back_office.ada.url, number) == "done"
     assert freezes_of(harness, shop) == FREEZES
 
 
@@ -193,7 +201,7 @@ def test_seller_freeze_waits_for_a_transaction_that_read_the_seller_unfrozen(sta
         assert freezing.result().exit_code == 0
 
 
-def test_discarding_a_banks_message_needs_two_operators(house, engine):
+def test_discarding_a_banks_message_needs_two_operators(back_office, engine):
     route = {"queue": "payment.bank", "routing_key": "bank.debited"}
     for changes, needs_two in (
         ({"sender": "banks/sim", "queue": "", "routing_key": "bank.debited", "headers": {}}, True),
@@ -206,16 +214,18 @@ def test_discarding_a_banks_message_needs_two_operators(house, engine):
     ):
         message = a_message(**changes)
         record(engine, message)
-        ran = house.ada("quarantine", "discard", "--reason", message.reason, *WHY, "--json")
+        ran = back_office.ada("quarantine", "discard", "--reason", message.reason, *WHY, "--json")
         assert ("proposal" in ran.json) is needs_two, changes
         assert [row.state for row in rows(engine, message.reason)] == ["open" if needs_two else "discarded"]
 
     # An approval covers only what was there when it was proposed.
     reason = fresh("reason")
     record(engine, a_message(reason=reason), a_message(reason=reason, sender="banks/sim"))
-    proposal = house.ada("quarantine", "discard", "--reason", reason, *WHY, "--json").json["proposal"]
+    proposal = back_office.ada("quarantine", "discard", "--reason", reason, *WHY, "--json").json["proposal"]
     assert {row.state for row in rows(engine, reason)} == {"open"}
     record(engine, a_message(reason=reason, sender="banks/sim"))
-    assert house.ben("proposal", "approve", str(proposal)).out == "2 discarded\n"
-    latest = house.ada("actions", "list", "--action", "message_discarded", "--limit", "2", "--json").json
+    assert back_office.ben("proposal", "approve", str(proposal)).out == "2 discarded\n"
+    latest = back_office.ada(
+        "actions", "list", "--action", "message_discarded", "--limit", "2", "--json"
+    ).json
     assert [action["details"]["second_operator"] for action in latest] == ["ben", "ben"]

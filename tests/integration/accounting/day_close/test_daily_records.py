@@ -23,7 +23,7 @@ from tests.integration.command_support.client_accounts import (
     DAYS_LATER,
     a_day_passes,
     an_account,
-    relay_looks,
+    record_closed_days,
 )
 from tests.integration.command_support.command_runs import Holdfast
 from tests.workflow_support.banks import SETTLED, ScriptedBank
@@ -58,24 +58,24 @@ def pauses(holdfast: Holdfast) -> list[Any]:
     return list(holdfast("payouts", "status", "--json").json)
 
 
-def test_day_is_recorded_immutably_once_its_statement_closes(set_up: Holdfast, harness: Harness) -> None:
-    account = an_account(set_up, harness, "SEK")
+def test_day_is_recorded_immutably_once_its_statement_closes(cli: Holdfast, harness: Harness) -> None:
+    account = an_account(cli, harness, "SEK")
     left = a_day_passes(harness, account, today(), 0, 700, currency="SEK")
-    relay_looks(harness)
-    relay_looks(harness)
-    [first] = recorded(set_up, "reconcile", "--account", account)
+    record_closed_days(harness)
+    record_closed_days(harness)
+    [first] = recorded(cli, "reconcile", "--account", account)
     assert (first["closing"], first["ledger"], first["difference"]) == (700, 700, 0)
     assert (first["verdict"], first["number"], first["open"][0]["since"]) == ("ok", 1, str(today()))
     # Another statement of the same day is another row.
     a_day_passes(harness, account, today(), left + 5, 100, currency="SEK")
-    relay_looks(harness)
-    second, again = recorded(set_up, "reconcile", "--account", account)
+    record_closed_days(harness)
+    second, again = recorded(cli, "reconcile", "--account", account)
     assert (again, second["number"]) == (first, 2)
     assert (second["verdict"], second["difference"]) == ("unexplained", 5)
-    found = next(day for day in set_up("audit", "--json").json["days"] if day.get("account") == account)
+    found = next(day for day in cli("audit", "--json").json["days"] if day.get("account") == account)
     assert found == second
-    assert f"{today()}, sim/{account.upper()}: unexplained" in set_up("audit").out
-    assert "unexplained" in set_up("reconcile", "--records").out
+    assert f"{today()}, sim/{account.upper()}: unexplained" in cli("audit").out
+    assert "unexplained" in cli("reconcile", "--records").out
 
 
 @pytest.mark.parametrize(
@@ -84,10 +84,10 @@ def test_day_is_recorded_immutably_once_its_statement_closes(set_up: Holdfast, h
     ids=["no opening balance", "the opening balance recurs"],
 )
 def test_a_first_day_of_unnumbered_statements_closes_with_the_last_balance(
-    set_up: Holdfast, harness: Harness, currency: str, amounts: tuple[int, int], opening: tuple[str, ...]
+    cli: Holdfast, harness: Harness, currency: str, amounts: tuple[int, int], opening: tuple[str, ...]
 ) -> None:
     as_of = ("--as-of", str(yesterday())) if opening else ()
-    account = an_account(set_up, harness, currency, *opening, *as_of)
+    account = an_account(cli, harness, currency, *opening, *as_of)
     balance_minor = 0
     statements = []
     for statement_id, amount in zip(("9", "10"), amounts, strict=True):
@@ -103,21 +103,21 @@ def test_a_first_day_of_unnumbered_statements_closes_with_the_last_balance(
         statements.append(statement_closed(data | {"statement_id": statement_id}))
         balance_minor += amount
     harness.send_bank_events(*statements)
-    pauses_before = pauses(set_up)
-    relay_looks(harness)
-    [record] = recorded(set_up, "reconcile", "--account", account)
+    pauses_before = pauses(cli)
+    record_closed_days(harness)
+    [record] = recorded(cli, "reconcile", "--account", account)
     assert record["closing"] == sum(amounts)
     assert record["verdict"] == "ok"
-    assert pauses(set_up) == pauses_before
+    assert pauses(cli) == pauses_before
 
 
-def test_day_is_not_recorded_until_all_its_entries_are_processed(set_up: Holdfast, harness: Harness) -> None:
+def test_day_is_not_recorded_until_all_its_entries_are_processed(cli: Holdfast, harness: Harness) -> None:
     """A payout's debit that is not matched yet would look like missing money."""
-    account = an_account(set_up, harness, "NOK")
+    account = an_account(cli, harness, "NOK")
     statement = statement_data(account, str(today()), 0, 700, currency="NOK")
     harness.send_bank_events(statement_closed(statement))
-    relay_looks(harness)
-    assert recorded(set_up, "reconcile", "--account", account) == []
+    record_closed_days(harness)
+    assert recorded(cli, "reconcile", "--account", account) == []
     emitted = {
         "account": account,
         "statement_id": statement["statement_id"],
@@ -129,56 +129,56 @@ def test_day_is_not_recorded_until_all_its_entries_are_processed(set_up: Holdfas
     )
     unjudged = "UPDATE bank_credits SET judged_at = {} WHERE statement_id = :id"
     harness.execute(unjudged.format("NULL"), id=statement["statement_id"])
-    relay_looks(harness)
-    assert recorded(set_up, "reconcile", "--account", account) == []
+    record_closed_days(harness)
+    assert recorded(cli, "reconcile", "--account", account) == []
     harness.execute(unjudged.format("clock_timestamp()"), id=statement["statement_id"])
-    relay_looks(harness)
-    assert len(recorded(set_up, "reconcile", "--account", account)) == 1
+    record_closed_days(harness)
+    assert len(recorded(cli, "reconcile", "--account", account)) == 1
 
 
 def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
-    set_up: Holdfast, harness: Harness
+    cli: Holdfast, harness: Harness
 ) -> None:
-    account = an_account(set_up, harness, "DKK")
+    account = an_account(cli, harness, "DKK")
     left = a_day_passes(harness, account, yesterday(), 0, 700, -40, currency="DKK")
-    relay_looks(harness, PausePayoutsOn.NEVER)
-    [short] = recorded(set_up, "safeguarding", "--day", str(yesterday()))
+    record_closed_days(harness, PausePayoutsOn.NEVER)
+    [short] = recorded(cli, "safeguarding", "--day", str(yesterday()))
     assert (short["requirement"], short["resource"], short["difference"]) == (700, 660, -40)
     assert short["verdict"] == "shortfall"
     assert short["paused_payouts"] is False
-    assert pauses(set_up) == []
+    assert pauses(cli) == []
     left = a_day_passes(harness, account, today(), left, 100, currency="DKK")
-    relay_looks(harness)
-    [paused] = pauses(set_up)
+    record_closed_days(harness)
+    [paused] = pauses(cli)
     assert (paused["shop"], paused["paused_by"]) == (None, "holdfast")
     assert "-0.40 DKK" in paused["reason"]
-    assert set_up("payouts", "resume", *WHY).exit_code == 0
+    assert cli("payouts", "resume", *WHY).exit_code == 0
     # A further shortfall on the same day: operators have already reviewed that day.
     left = a_day_passes(harness, account, today(), left, -1, currency="DKK")
-    relay_looks(harness)
-    newest, *_ = recorded(set_up, "safeguarding", "--day", str(today()))
+    record_closed_days(harness)
+    newest, *_ = recorded(cli, "safeguarding", "--day", str(today()))
     assert newest["difference"] == -41
     assert newest["paused_payouts"] is False
-    assert pauses(set_up) == []
+    assert pauses(cli) == []
     a_day_passes(harness, account, today() + timedelta(days=1), left, currency="DKK")
-    relay_looks(harness)
-    assert len(pauses(set_up)) == 1
-    assert set_up("payouts", "resume", *WHY).exit_code == 0
+    record_closed_days(harness)
+    assert len(pauses(cli)) == 1
+    assert cli("payouts", "resume", *WHY).exit_code == 0
 
 
-def test_money_on_an_unregistered_account_is_not_a_shortfall(set_up: Holdfast, harness: Harness) -> None:
+def test_money_on_an_unregistered_account_is_not_a_shortfall(cli: Holdfast, harness: Harness) -> None:
     order = order_data(splits={"s-1": 500}, currency="CHF")
     harness.send_bank_events(bank_credited(credit_data(order)))
-    a_day_passes(harness, an_account(set_up, harness, "CHF"), today(), 0, 100, currency="CHF")
-    relay_looks(harness)
-    [found] = recorded(set_up, "safeguarding", "--day", str(today()))[:1]
+    a_day_passes(harness, an_account(cli, harness, "CHF"), today(), 0, 100, currency="CHF")
+    record_closed_days(harness)
+    [found] = recorded(cli, "safeguarding", "--day", str(today()))[:1]
     assert found["difference"] == -500
     assert found["verdict"] == "no_account"
-    assert pauses(set_up) == []
+    assert pauses(cli) == []
 
 
 def test_incremental_daily_reconciliation_equals_a_full_one(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Covers payouts that are debited later, refunds, earlier entries, and transfers between own accounts."""
     monkeypatch.setattr(reconciliation, "COMMITTED_WITHIN", timedelta())
@@ -191,8 +191,8 @@ def test_incremental_daily_reconciliation_equals_a_full_one(
     harness.send_bank_events(bank_credited(early))
     for account_id in (before, account):
         terms = ("--currency", "CNY", "--purpose", "clients")
-        assert set_up("bank", "account", "add", "sim", account_id, *terms).exit_code == 0
-    assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
+        assert cli("bank", "account", "add", "sim", account_id, *terms).exit_code == 0
+    assert cli("bank", "account", "payouts", "sim", account).exit_code == 0
     platform = harness.platform(harness.a_shop())
     balances = dict.fromkeys((before, account), 0)
     balances[before] = 11
@@ -226,24 +226,24 @@ def test_incremental_daily_reconciliation_equals_a_full_one(
         day = today() + timedelta(days=number)
         a_day(day)
         asked = ("reconcile", "--day", str(day), "--json")
-        whole = set_up(*asked, "--full").json
-        assert set_up(*asked).json == whole
-        relay_looks(harness, PausePayoutsOn.NEVER)
-        assert set_up(*asked).json == set_up(*asked, "--full").json == whole
+        whole = cli(*asked, "--full").json
+        assert cli(*asked).json == whole
+        record_closed_days(harness, PausePayoutsOn.NEVER)
+        assert cli(*asked).json == cli(*asked, "--full").json == whole
         assert next(record["in_transit"] for record in whole if record["account"] == account)
     settled = "SELECT max(CAST(carried ->> 'settled_minor' AS bigint)) FROM day_records WHERE subject = :of"
     assert harness.value(settled, of=f"sim/{account.upper()}") > 0
 
 
 def test_safeguarding_evidence_is_verified_with_public_keys_alone(
-    set_up: Holdfast, harness: Harness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keys = tmp_path / "keys.json"
-    keys.write_text(set_up("keys", "public", "--json").out)
-    account = an_account(set_up, harness, "PLN")
+    keys.write_text(cli("keys", "public", "--json").out)
+    account = an_account(cli, harness, "PLN")
     a_day_passes(harness, account, yesterday(), 0, 700, -40, currency="PLN")
-    relay_looks(harness, PausePayoutsOn.NEVER)
-    ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", str(yesterday()), "--json")
+    record_closed_days(harness, PausePayoutsOn.NEVER)
+    ran = cli("safeguarding", "--evidence", str(tmp_path), "--day", str(yesterday()), "--json")
     text_ = Path(ran.json["text"])
     assert text_.read_text().startswith(f"holdfast-evidence-1\nday {yesterday()}\n")
     pack = json.loads(text_.with_suffix(".json").read_text())
@@ -261,25 +261,25 @@ def test_safeguarding_evidence_is_verified_with_public_keys_alone(
 
     monkeypatch.delenv("HOLDFAST_DATABASE_URL")
     check = ("safeguarding", "--verify", str(text_), "--keys", str(keys))
-    assert set_up(*check).exit_code == 0
+    assert cli(*check).exit_code == 0
     table.write_text(table.read_text().replace("700", "699"))
-    assert f"{table.name} was changed" in set_up(*check).out
+    assert f"{table.name} was changed" in cli(*check).out
     text_.write_text(text_.read_text().replace("day ", "day  "))
-    refused = set_up(*check, "--json")
+    refused = cli(*check, "--json")
     assert refused.exit_code == 1
     assert refused.json["ok"] is False
-    assert set_up("safeguarding", "--verify", str(keys), "--keys", str(keys)).exit_code == 2
+    assert cli("safeguarding", "--verify", str(keys), "--keys", str(keys)).exit_code == 2
 
 
-def test_evidence_age_metric_resets_only_when_the_latest_day_is_written(set_up, harness, tmp_path) -> None:
-    a_day_passes(harness, an_account(set_up, harness, "CZK"), yesterday(), 0, 700, currency="CZK")
-    relay_looks(harness, PausePayoutsOn.NEVER)
+def test_evidence_age_metric_resets_only_when_the_latest_day_is_written(cli, harness, tmp_path) -> None:
+    a_day_passes(harness, an_account(cli, harness, "CZK"), yesterday(), 0, 700, currency="CZK")
+    record_closed_days(harness, PausePayoutsOn.NEVER)
     [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_evidence_age_seconds"]
 
     def is_reset_by(*arguments: object) -> bool:
         with harness.engine.connect() as connection:
             began = read_now(connection)
-        set_up("safeguarding", "--evidence", *map(str, arguments))
+        cli("safeguarding", "--evidence", *map(str, arguments))
         with harness.engine.connect() as connection:
             return gauge.read(connection).samples[0].value <= (read_now(connection) - began).total_seconds()
 
@@ -289,8 +289,8 @@ def test_evidence_age_metric_resets_only_when_the_latest_day_is_written(set_up, 
     assert is_reset_by(tmp_path)
 
 
-def test_day_without_a_record_has_no_evidence(set_up: Holdfast, tmp_path: Path) -> None:
-    ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", "2020-01-01")
+def test_day_without_a_record_has_no_evidence(cli: Holdfast, tmp_path: Path) -> None:
+    ran = cli("safeguarding", "--evidence", str(tmp_path), "--day", "2020-01-01")
     assert ran.exit_code == 1
     assert list(tmp_path.iterdir()) == []
 
@@ -328,10 +328,10 @@ def test_pause_condition_is_configurable(found: DayRecord, pausing: set[str]) ->
 
 
 def test_relay_role_suffices_to_record_a_day_and_pause_payouts(
-    set_up: Holdfast, harness: Harness, database_url: str
+    cli: Holdfast, harness: Harness, database_url: str
 ) -> None:
-    assert set_up("database", "roles").exit_code == 0
-    account = an_account(set_up, harness, "HUF")
+    assert cli("database", "roles").exit_code == 0
+    account = an_account(cli, harness, "HUF")
     a_day_passes(harness, account, today(), 0, 700, -40, currency="HUF")
     with harness.engine.begin() as connection:
         close_statements(connection)
@@ -340,13 +340,13 @@ def test_relay_role_suffices_to_record_a_day_and_pause_payouts(
     use_schema(engine, read_schema())
     Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=DAYS_LATER).record()
     engine.dispose()
-    assert [record["verdict"] for record in recorded(set_up, "reconcile", "--account", account)] == ["ok"]
-    assert len(pauses(set_up)) == 1
-    assert set_up("payouts", "resume", *WHY).exit_code == 0
+    assert [record["verdict"] for record in recorded(cli, "reconcile", "--account", account)] == ["ok"]
+    assert len(pauses(cli)) == 1
+    assert cli("payouts", "resume", *WHY).exit_code == 0
 
 
-def test_relay_role_cannot_resume_payouts_or_change_a_day_record(set_up: Holdfast, harness: Harness) -> None:
-    assert set_up("database", "roles").exit_code == 0
+def test_relay_role_cannot_resume_payouts_or_change_a_day_record(cli: Holdfast, harness: Harness) -> None:
+    assert cli("database", "roles").exit_code == 0
     for statement in (
         "DELETE FROM payout_pauses",
         "UPDATE day_records SET verdict = 'ok'",

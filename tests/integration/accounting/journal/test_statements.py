@@ -41,11 +41,11 @@ def _key(account: dict[str, Any]) -> tuple[str, str, str]:
     return (account["seller"] or "", account["account"], account["currency"])
 
 
-def test_opening_plus_movements_is_the_closing_of_every_account(set_up: Holdfast, harness: Harness) -> None:
+def test_opening_plus_movements_is_the_closing_of_every_account(cli: Holdfast, harness: Harness) -> None:
     shop, seller = _some_history(harness)
     for accounts in (
-        _statement(set_up, shop, START, END),
-        _statement(set_up, shop, START, END, "--seller", seller),
+        _statement(cli, shop, START, END),
+        _statement(cli, shop, START, END, "--seller", seller),
     ):
         assert accounts
         for account in accounts:
@@ -53,48 +53,46 @@ def test_opening_plus_movements_is_the_closing_of_every_account(set_up: Holdfast
             assert account["opening"] + moved == account["closing"]
             # One step books what comes in and what goes out at one instant.
             assert account["account"] != "available" or min(m["balance"] for m in account["movements"]) >= 0
-    early, late = (set_up("statement", "--shop", shop, "--from", START, "--to", end) for end in (START, END))
+    early, late = (cli("statement", "--shop", shop, "--from", START, "--to", end) for end in (START, END))
     assert "final: nothing more" in early.out
     assert "not final before 2100-01-01 00:05" in late.out
 
 
-def test_the_closing_of_one_period_is_the_opening_of_the_next(set_up: Holdfast, harness: Harness) -> None:
+def test_the_closing_of_one_period_is_the_opening_of_the_next(cli: Holdfast, harness: Harness) -> None:
     shop, _ = _some_history(harness)
-    whole = {_key(account): account for account in _statement(set_up, shop, START, END)}
+    whole = {_key(account): account for account in _statement(cli, shop, START, END)}
     times = sorted({m["booked_at"] for account in whole.values() for m in account["movements"]})
     cuts = [START, *times, END]
     closing: dict[tuple[str, str, str], int] = {}
     for start, end in pairwise(cuts):
-        for account in _statement(set_up, shop, start, end):
+        for account in _statement(cli, shop, start, end):
             assert account["opening"] == closing.get(_key(account), 0)
             closing[_key(account)] = account["closing"]
     assert closing == {key: account["closing"] for key, account in whole.items()}
 
 
-def test_movements_name_their_order_or_withdrawal_as_table_and_csv(
-    set_up: Holdfast, harness: Harness
-) -> None:
+def test_movements_name_their_order_or_withdrawal_as_table_and_csv(cli: Holdfast, harness: Harness) -> None:
     shop, seller = _some_history(harness)
-    accounts = _statement(set_up, shop, START, END, "--seller", seller)
+    accounts = _statement(cli, shop, START, END, "--seller", seller)
     assert all(m["order_id"] or m["withdrawal_id"] for account in accounts for m in account["movements"])
     arguments = ("statement", "--shop", shop, "--seller", seller, "--from", START, "--to", END)
-    rows = list(csv.DictReader(StringIO(set_up(*arguments, "--format", "csv").out)))
+    rows = list(csv.DictReader(StringIO(cli(*arguments, "--format", "csv").out)))
     assert len(rows) == sum(len(account["movements"]) + 2 for account in accounts)
-    table = set_up(*arguments).out
+    table = cli(*arguments).out
     for shown in ("12345 JPY", "12.345 KWD", "1.2345 CLF", "opening", "closing"):
         assert shown in table
 
 
-def test_refunds_do_not_count_as_payouts(set_up: Holdfast, harness: Harness) -> None:
+def test_refunds_do_not_count_as_payouts(cli: Holdfast, harness: Harness) -> None:
     shop, seller = _some_history(harness)
-    balances = set_up("balances", "--shop", shop, "--seller", seller, "--json").json["balances"]
+    balances = cli("balances", "--shop", shop, "--seller", seller, "--json").json["balances"]
     assert balances["CNY"]["paid_out"] == 4_000
     assert balances["CNY"]["held"] == 3_500
 
 
-def test_balances_as_of_a_time_include_only_earlier_postings(set_up: Holdfast, harness: Harness) -> None:
+def test_balances_as_of_a_time_include_only_earlier_postings(cli: Holdfast, harness: Harness) -> None:
     shop, seller = _some_history(harness)
     arguments = ("balances", "--shop", shop, "--seller", seller, "--json")
     later = (datetime.now(UTC) + timedelta(days=1)).isoformat()
-    assert set_up(*arguments, "--as-of", later).json == set_up(*arguments).json
-    assert set_up(*arguments, "--as-of", START).json["balances"] == {}
+    assert cli(*arguments, "--as-of", later).json == cli(*arguments).json
+    assert cli(*arguments, "--as-of", START).json["balances"] == {}

@@ -16,8 +16,8 @@ from infra.failpoints import CRASH_EXIT_CODE
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.command_support.proven import (
     ROLES,
-    House,
     Person,
+    Staff,
     approvals,
     claim,
     wait_until_judged,
@@ -35,45 +35,47 @@ def waiting(person: Person, command: str) -> list[dict[str, Any]]:
 
 
 def test_dual_control_action_needs_a_proposer_and_a_different_approver(
-    house: House, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    back_office: Staff, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Requests and approvals notify the process, so nothing here waits for a poll.
     monkeypatch.setattr("holdfast.approvals.worker._POLL_SECONDS", 3_600)
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
-    small = house.ada(*claim(shop, seller, 1_000, "c-1"), "--json")
+    small = back_office.ada(*claim(shop, seller, 1_000, "c-1"), "--json")
     assert (small.exit_code, small.err) == (0, "")
     assert small.json["taken"] == 1_000
 
-    proposed = house.ada(*claim(shop, seller, 200_000, "c-2"))
+    proposed = back_office.ada(*claim(shop, seller, 200_000, "c-2"))
     assert (proposed.exit_code, proposed.err) == (0, "")
-    proposal = house.ada(*claim(shop, seller, 200_000, "c-2"), "--json").json
+    proposal = back_office.ada(*claim(shop, seller, 200_000, "c-2"), "--json").json
     assert "amount=2000.00 CNY" in proposed.out
     assert proposed.json["message"].endswith(
         f"finance runs: holdfast proposal approve {proposal['proposal']}"
     )
     assert proposal.keys() == {"proposal", "state", "expires_at"}
-    assert house.ada(*claim(shop, seller, 200_000, "c-2")).out == proposed.out, "a repeat prints the same"
+    assert back_office.ada(*claim(shop, seller, 200_000, "c-2")).out == proposed.out, (
+        "a repeat prints the same"
+    )
     number = str(proposal["proposal"])
-    [shown] = waiting(house.ben, "claim add")
+    [shown] = waiting(back_office.ben, "claim add")
     assert shown["effect"][0]["details"]["amount"] == 200_000
 
-    alone = house.ada("proposal", "approve", number)
+    alone = back_office.ada("proposal", "approve", number)
     assert alone.exit_code == 1
     assert "your own" in alone.err
-    approved = house.ben("proposal", "approve", number)
+    approved = back_office.ben("proposal", "approve", number)
     assert (approved.exit_code, approved.err) == (0, "")
     assert approved.out.startswith("clawed back 2000.00 CNY from seller")
-    assert house.ben("proposal", "approve", number).out == approved.out, "it is carried out once"
-    [_, done] = house.ada("actions", "list", "--action", "claim_added", "--json").json[::-1]
+    assert back_office.ben("proposal", "approve", number).out == approved.out, "it is carried out once"
+    [_, done] = back_office.ada("actions", "list", "--action", "claim_added", "--json").json[::-1]
     assert (done["operator"], done["database_login"], done["proposal_id"]) == (
         "ada",
-        house.ada.login,
+        back_office.ada.login,
         int(number),
     )
     assert done["details"]["second_operator"] == "ben"
     assert (
-        house.ada("balances", "--shop", shop, "--seller", seller, "--json").json["balances"]["CNY"][
+        back_office.ada("balances", "--shop", shop, "--seller", seller, "--json").json["balances"]["CNY"][
             "available"
         ]
         == 299_000
@@ -81,23 +83,29 @@ def test_dual_control_action_needs_a_proposer_and_a_different_approver(
 
 
 def test_one_operator_is_enough_up_to_a_daily_limit_per_seller(
-    house: House, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    back_office: Staff, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_CLAIM_SECOND_NAME_ABOVE_MINOR", "999999999")
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
     bound = ("bound", "set", "claims", "--currency", "CNY")
-    lowered = house.ada(*bound, "--amount", "1000", "--per-day", "1500", "--why", "x", "--json")
+    lowered = back_office.ada(*bound, "--amount", "1000", "--per-day", "1500", "--why", "x", "--json")
     assert (lowered.exit_code, lowered.err) == (0, "")
-    assert house.ada(*bound, "--amount", "2000", "--why", "x", "--json").json["state"] == "proposed"
-    assert "taken" in house.ada(*claim(shop, seller, 1_000, "c-1"), "--json").json
-    assert house.ada(*claim(shop, seller, 1_001, "c-2"), "--json").json["state"] == "proposed", "above it"
-    assert house.ada(*claim(shop, seller, 501, "c-3"), "--json").json["state"] == "proposed", "above it today"
-    assert "taken" in house.ben(*claim(shop, seller, 500, "c-4"), "--json").json
-    assert house.ben(*claim(shop, seller, 1, "c-5"), "--json").json["state"] == "proposed", "whoever it is"
+    assert back_office.ada(*bound, "--amount", "2000", "--why", "x", "--json").json["state"] == "proposed"
+    assert "taken" in back_office.ada(*claim(shop, seller, 1_000, "c-1"), "--json").json
+    assert back_office.ada(*claim(shop, seller, 1_001, "c-2"), "--json").json["state"] == "proposed", (
+        "above it"
+    )
+    assert back_office.ada(*claim(shop, seller, 501, "c-3"), "--json").json["state"] == "proposed", (
+        "above it today"
+    )
+    assert "taken" in back_office.ben(*claim(shop, seller, 500, "c-4"), "--json").json
+    assert back_office.ben(*claim(shop, seller, 1, "c-5"), "--json").json["state"] == "proposed", (
+        "whoever it is"
+    )
 
 
-def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: House) -> None:
+def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: Staff) -> None:
     lower = "SELECT lower_bound('claims', %s, %s, %s, '')"
 
     def bound(currency: str) -> int:
@@ -129,119 +137,121 @@ def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: House) ->
     assert bound("USD") == 0
 
 
-def test_reshaped_request_does_not_bypass_dual_control(house: House) -> None:
+def test_reshaped_request_does_not_bypass_dual_control(back_office: Staff) -> None:
     """An operator's login can submit a request directly, without the command line's validation."""
-    assert house.ada("operator", "production", "on", "--why", "x").exit_code == 0
+    assert back_office.ada("operator", "production", "on", "--why", "x").exit_code == 0
     give = "SELECT give_instruction(%s, %s, NULL, 'x', false)"
     for command, content in (
         ("operator production", {"state": ["off"]}),
         ("keys rotate", {"overlap_hours": 0}),
         ("keys rotate", {"overlap_hours": "00"}),
     ):
-        with psycopg.connect(house.ada.url) as connection:
+        with psycopg.connect(back_office.ada.url) as connection:
             row = connection.execute(give, [command, json.dumps(content)]).fetchone()
         assert row is not None
-        assert wait_until_judged(house.ada.url, row[0]) in {"refused", "proposed"}, content
-    with psycopg.connect(house.owner.url) as connection:
+        assert wait_until_judged(back_office.ada.url, row[0]) in {"refused", "proposed"}, content
+    with psycopg.connect(back_office.owner.url) as connection:
         assert connection.execute("SELECT production FROM deployment").fetchone() == (True,)
 
 
-def test_in_production_only_raising_a_limit_needs_an_approver(house: House, harness: Harness) -> None:
+def test_in_production_only_raising_a_limit_needs_an_approver(back_office: Staff, harness: Harness) -> None:
     shop = harness.a_shop()
     limit = ("shop", "limits", shop, "--currency", "CNY", "--why", "x")
-    assert house.ada("operator", "production", "on", "--why", "x").exit_code == 0
-    lowered = house.ada(*limit, "--per-day", "1000", "--json")
+    assert back_office.ada("operator", "production", "on", "--why", "x").exit_code == 0
+    lowered = back_office.ada(*limit, "--per-day", "1000", "--json")
     assert (lowered.exit_code, lowered.err) == (0, "")
     assert lowered.json["limits"]["CNY"]["per_day"] == 1000
-    raised = house.ada(*limit, "--per-day", "1001", "--json")
+    raised = back_office.ada(*limit, "--per-day", "1001", "--json")
     assert raised.json["state"] == "proposed"
-    assert house.ada(*limit, "--clear", "--json").json["state"] == "proposed"
+    assert back_office.ada(*limit, "--clear", "--json").json["state"] == "proposed"
     ghost = ("shop", "add", "ghost", "--funding", "announced", "--reference-prefix", "GHOST")
-    assert house.ada(*ghost, "--json").json["state"] == "proposed"
-    shown = house.ben("proposal", "approve", str(raised.json["proposal"]), "--json")
+    assert back_office.ada(*ghost, "--json").json["state"] == "proposed"
+    shown = back_office.ben("proposal", "approve", str(raised.json["proposal"]), "--json")
     assert shown.json["limits"]["CNY"]["per_day"] == 1001
-    off = house.ada("operator", "production", "off", "--why", "x", "--json")
+    off = back_office.ada("operator", "production", "off", "--why", "x", "--json")
     assert off.json["state"] == "proposed"
-    assert house.ben("proposal", "approve", str(off.json["proposal"])).exit_code == 0
+    assert back_office.ben("proposal", "approve", str(off.json["proposal"])).exit_code == 0
 
 
-def test_separate_commands_by_two_operators_also_form_a_proposal(house: House, harness: Harness) -> None:
+def test_separate_commands_by_two_operators_also_form_a_proposal(
+    back_office: Staff, harness: Harness
+) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(platform := harness.platform(shop), available=10_000)
-    house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
+    back_office.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
     harness.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
     harness.seller_withdraws(platform.withdraws(seller, 1_000, withdrawal_id="w-2"))
-    first_approval = house.ada("withdrawal", "approve", shop, "w-1", "--why", "x")
+    first_approval = back_office.ada("withdrawal", "approve", shop, "w-1", "--why", "x")
     assert "it needs a second operator" in first_approval.out
-    assert "has already decided" in house.ada("withdrawal", "approve", shop, "w-1", "--why", "x").out
-    [proposal] = waiting(house.ben, "withdrawal approve")
-    approved = house.ben("proposal", "approve", str(proposal["proposal"]), "--why", "x")
+    assert "has already decided" in back_office.ada("withdrawal", "approve", shop, "w-1", "--why", "x").out
+    [proposal] = waiting(back_office.ben, "withdrawal approve")
+    approved = back_office.ben("proposal", "approve", str(proposal["proposal"]), "--why", "x")
     assert approved.exit_code == 0, approved
     assert "it goes to the bank" in approved.out, approved
-    house.ada("withdrawal", "reject", shop, "w-2", "--why", "x")
-    assert "available again" in house.ben("withdrawal", "reject", shop, "w-2", "--why", "x").out
-    assert waiting(house.ben, "withdrawal reject") == []
+    back_office.ada("withdrawal", "reject", shop, "w-2", "--why", "x")
+    assert "available again" in back_office.ben("withdrawal", "reject", shop, "w-2", "--why", "x").out
+    assert waiting(back_office.ben, "withdrawal reject") == []
 
 
 @pytest.mark.parametrize("by_proposal", [False, True])
-def test_amount_only_rejection_needs_both_operators_to_choose_it(house, harness, by_proposal):
+def test_amount_only_rejection_needs_both_operators_to_choose_it(back_office, harness, by_proposal):
     shop = harness.a_shop()
     seller = harness.a_seller(platform := harness.platform(shop), available=10_000)
-    house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
+    back_office.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
     harness.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
     reject = ("withdrawal", "reject", shop, "w-1", "--why", "x")
-    house.ada(*reject)
-    assert "it needs a second operator" in house.ben(*reject, "--amount-only").out
-    [proposal] = waiting(house.ada, "withdrawal reject")
+    back_office.ada(*reject)
+    assert "it needs a second operator" in back_office.ben(*reject, "--amount-only").out
+    [proposal] = waiting(back_office.ada, "withdrawal reject")
     approve = ("proposal", "approve", str(proposal["proposal"]), "--why", "x")
-    assert "available again" in house.ada(*(approve if by_proposal else (*reject, "--amount-only"))).out
+    assert "available again" in back_office.ada(*(approve if by_proposal else (*reject, "--amount-only"))).out
     assert harness.seller_withdraws(platform.withdraws(seller, 100))[0].type == "withdrawal.accepted"
 
 
-def test_two_support_operators_cannot_approve_moving_money(house: House, harness: Harness) -> None:
+def test_two_support_operators_cannot_approve_moving_money(back_office: Staff, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(platform := harness.platform(shop), available=10_000)
-    house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
+    back_office.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
     harness.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
     approve = ("withdrawal", "approve", shop, "w-1", "--why", "x")
-    sue = house.team.login("sue")
-    tom = house.team.login("tom")
+    sue = back_office.team.login("sue")
+    tom = back_office.team.login("tom")
     for operator in (sue, tom):
-        hired = house.ada(
+        hired = back_office.ada(
             "operator", "add", operator.name, "--login", operator.login, "--role", "support", "--json"
         ).json
-        assert house.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
+        assert back_office.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
     assert "it needs a second operator" in sue(*approve).out
     refused = tom(*approve)
     assert refused.exit_code == 1, refused
     assert "needs the role finance" in refused.err, refused
     assert harness.value("SELECT state FROM withdrawals WHERE seller_id = :s", s=seller) == "pending"
-    assert "it goes to the bank" in house.ada(*approve).out
+    assert "it goes to the bank" in back_office.ada(*approve).out
 
 
-def test_second_operator_option_warns_and_approves_nothing(house: House, harness: Harness) -> None:
+def test_second_operator_option_warns_and_approves_nothing(back_office: Staff, harness: Harness) -> None:
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform)
-    assert house.ada("seller", "freeze", platform.shop, seller, "--reason", "review").exit_code == 0
-    ran = house.ada(
+    assert back_office.ada("seller", "freeze", platform.shop, seller, "--reason", "review").exit_code == 0
+    ran = back_office.ada(
         "seller", "unfreeze", platform.shop, seller, "--why", "x", "--second-operator", "ben", "--json"
     )
     assert (ran.exit_code, ran.json["state"]) == (0, "proposed")
     assert "--second-operator is ignored" in ran.err
     is_frozen = "SELECT ended_at IS NULL FROM seller_freezes WHERE seller_id = :s"
     assert harness.value(is_frozen, s=seller)
-    assert house.ben("proposal", "approve", str(ran.json["proposal"])).exit_code == 0
+    assert back_office.ben("proposal", "approve", str(ran.json["proposal"])).exit_code == 0
     assert not harness.value(is_frozen, s=seller)
 
 
-def test_operator_name_must_match_the_database_login(house: House) -> None:
+def test_operator_name_must_match_the_database_login(back_office: Staff) -> None:
     add = ("shop", "add", "acme", "--reference-prefix", "ACME", "--period-starts", "payment")
-    assert house.ada(*add, "--operator", "ben").exit_code == 2
-    added = house.ada(*add, "--operator", "ADA")
+    assert back_office.ada(*add, "--operator", "ben").exit_code == 2
+    added = back_office.ada(*add, "--operator", "ADA")
     assert (added.exit_code, added.err) == (0, "")
     key = ("shop", "key", "add", "acme", "--scope", "orders", "--scope", "sellers", "--ed25519", "-")
-    assert house.ada(*key, "--json", stdin=a_public_key()).json["scopes"] == ["orders", "sellers"]
-    stranger = house.team.login("eve")
+    assert back_office.ada(*key, "--json", stdin=a_public_key()).json["scopes"] == ["orders", "sellers"]
+    stranger = back_office.team.login("eve")
     for refused in (
         stranger("shop", "resume", "acme", "--why", "x"),
         stranger("payouts", "pause", "--why", "x"),
@@ -250,15 +260,15 @@ def test_operator_name_must_match_the_database_login(house: House) -> None:
         assert stranger.login in refused.err
 
 
-def test_payouts_can_be_paused_without_the_approvals_process(house: House) -> None:
-    paused = house.ada("payouts", "pause", "--why", "x")
+def test_payouts_can_be_paused_without_the_approvals_process(back_office: Staff) -> None:
+    paused = back_office.ada("payouts", "pause", "--why", "x")
     assert (paused.exit_code, paused.err) == (0, "")
-    assert json.loads(house.ada("payouts", "status", "--json").out)[0]["paused_by"] == "ada"
-    assert house.ada("payouts", "resume", "--why", "x").exit_code == 0
+    assert json.loads(back_office.ada("payouts", "status", "--json").out)[0]["paused_by"] == "ada"
+    assert back_office.ada("payouts", "resume", "--why", "x").exit_code == 0
 
 
-def test_operator_login_cannot_write_any_table_directly(house: House) -> None:
-    with psycopg.connect(house.ada.url) as connection:
+def test_operator_login_cannot_write_any_table_directly(back_office: Staff) -> None:
+    with psycopg.connect(back_office.ada.url) as connection:
         writable = connection.execute("""
             SELECT relname FROM pg_class
             WHERE relnamespace = to_regnamespace(current_schema()) AND relkind IN ('r', 'v', 'S')
@@ -271,32 +281,34 @@ def test_operator_login_cannot_write_any_table_directly(house: House) -> None:
 
 
 def test_approval_is_serialized_with_approval_expiry_and_operator_removal(
-    house: House, harness: Harness
+    back_office: Staff, harness: Harness
 ) -> None:
     """The second transaction waits for the first, and is then refused."""
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=900_000)
-    eve = house.team.login("eve")
-    more = house.ada("operator", "add", "eve", "--login", eve.login, *ROLES, "--json").json
-    assert house.ben("proposal", "approve", str(more["proposal"])).exit_code == 0
-    ids = [house.ada(*claim(shop, seller, 200_000, f"r-{n}"), "--json").json["proposal"] for n in range(3)]
+    eve = back_office.team.login("eve")
+    more = back_office.ada("operator", "add", "eve", "--login", eve.login, *ROLES, "--json").json
+    assert back_office.ben("proposal", "approve", str(more["proposal"])).exit_code == 0
+    ids = [
+        back_office.ada(*claim(shop, seller, 200_000, f"r-{n}"), "--json").json["proposal"] for n in range(3)
+    ]
     approve = "SELECT approve_proposal(%s, '', false)"
     for number, first, refusal in (
         (ids[0], approve, "is approved|is done"),
         (ids[1], "UPDATE proposals SET expires_at = clock_timestamp() WHERE proposal_id = %s", "has expired"),
         (ids[2], "UPDATE operators SET removed_at = now() WHERE name = 'eve' AND %s > 0", "no operator"),
     ):
-        opener = house.ben if first == approve else house.owner
+        opener = back_office.ben if first == approve else back_office.owner
         with psycopg.connect(opener.url) as blocker, psycopg.connect(eve.url) as other:
             blocker.execute(first.encode(), [number])
             with ThreadPoolExecutor(1) as beside:
                 second = beside.submit(other.execute, approve, [number])
-                wait_until_blocked(house.owner.url, eve.login)
+                wait_until_blocked(back_office.owner.url, eve.login)
                 blocker.commit()
                 with pytest.raises(psycopg.Error, match=refusal):
                     second.result(30)
-    assert house.ben("proposal", "approve", str(ids[0])).exit_code == 0
-    left = house.ada("balances", "--shop", shop, "--seller", seller, "--json").json["balances"]["CNY"]
+    assert back_office.ben("proposal", "approve", str(ids[0])).exit_code == 0
+    left = back_office.ada("balances", "--shop", shop, "--seller", seller, "--json").json["balances"]["CNY"]
     assert left["available"] == 700_000, "one of three"
 
 
@@ -314,7 +326,7 @@ def wait_until_blocked(url: str, login: str) -> None:
 
 
 def test_crash_during_execution_commits_all_or_nothing(
-    staff: House, harness: Harness, database_url: str
+    staff: Staff, harness: Harness, database_url: str
 ) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=10_000)

@@ -37,7 +37,7 @@ def receive(content, connector, harness, holdfast):
 
 
 @pytest.mark.parametrize("is_late", [True, False])
-def test_batches_of_credits_and_payouts_reconcile(set_up, make_harness, engine, tmp_path, is_late):
+def test_batches_of_credits_and_payouts_reconcile(cli, make_harness, engine, tmp_path, is_late):
     account = {True: "DE02100500000054540402", False: "DE02300209000106531065"}[is_late]
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, account))
     connector = Connector(engine, read_profile(tmp_path / "bank.toml"))
@@ -57,8 +57,8 @@ def test_batches_of_credits_and_payouts_reconcile(set_up, make_harness, engine, 
             camt053(block(opening, closing, batch, id_=name, account=account)),
         ]
         for content in files[:: -1 if is_late else 1]:
-            receive(content, connector, harness, set_up)
-        found = reconciled(set_up, account)
+            receive(content, connector, harness, cli)
+        found = reconciled(cli, account)
         return found["closing"], found["ledger"], found["in_transit"], found["open"]
 
     with closing(connector.kept):
@@ -81,7 +81,7 @@ def test_batches_of_credits_and_payouts_reconcile(set_up, make_harness, engine, 
     assert emitted.count("order.unfunded") == 0
 
 
-def test_each_currency_of_one_iban_reconciles(set_up, harness, engine, tmp_path):
+def test_each_currency_of_one_iban_reconciles(cli, harness, engine, tmp_path):
     account = "DE02100100100006820101"
     dollars = f'[[accounts]]\nid = "{account}"\ncurrency = "USD"\nholder = "The House"\n'
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, account) + dollars)
@@ -93,8 +93,8 @@ def test_each_currency_of_one_iban_reconciles(set_up, harness, engine, tmp_path)
         for amount, currency in (("10", "EUR"), ("7", "USD"))
     ]
     with closing(connector.kept):
-        receive(camt053(*blocks), connector, harness, set_up)
-    found = [reconciled(set_up, name) for name in (account, f"{account}/USD")]
+        receive(camt053(*blocks), connector, harness, cli)
+    found = [reconciled(cli, name) for name in (account, f"{account}/USD")]
     assert [(row["currency"], row["ledger"], row["ok"]) for row in found] == [
         ("EUR", 1000, True),
         ("USD", 700, True),

@@ -8,7 +8,7 @@ import pytest
 
 from banks.iso20022.profile import read_profile
 from infra.settings import PausePayoutsOn
-from tests.integration.command_support.client_accounts import broker_url, reconciled, relay_looks
+from tests.integration.command_support.client_accounts import broker_url, reconciled, record_closed_days
 from tests.integration.command_support.command_runs import Holdfast
 from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.exports import FORMATS, Booking, balance_at, export
@@ -60,13 +60,13 @@ class Account:
         return self.cli("reconcile", "--account", self.number, "--day", f"{december(day)}")
 
     def records(self):
-        relay_looks(self.harness, PausePayoutsOn.NEVER)
+        record_closed_days(self.harness, PausePayoutsOn.NEVER)
         found = self.cli("reconcile", "--account", self.number, "--records", "--json").json
         return [(record["day"], record["verdict"]) for record in reversed(found)]
 
 
 @pytest.fixture(params=FORMATS)
-def account(request, set_up, harness, engine, tmp_path):
+def account(request, cli, harness, engine, tmp_path):
     number = fresh("ACC").upper()
     profile = f'{PROFILE.replace(OURS, number)}[statements]\nbook_by = "{request.param}"\n'
     (tmp_path / "bank.toml").write_text(profile)
@@ -74,8 +74,8 @@ def account(request, set_up, harness, engine, tmp_path):
     connector.forget_everything()
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
     terms = ("--currency", "EUR", "--purpose", "clients", "--opening", "0", "--as-of", f"{december(6)}")
-    assert set_up.approved("bank", "account", "add", "haus", number, *terms).exit_code == 0
-    yield Account(number=number, form=request.param, connector=connector, harness=harness, cli=set_up)
+    assert cli.approved("bank", "account", "add", "haus", number, *terms).exit_code == 0
+    yield Account(number=number, form=request.param, connector=connector, harness=harness, cli=cli)
     connector.kept.close()
 
 

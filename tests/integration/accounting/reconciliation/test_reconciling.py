@@ -45,18 +45,18 @@ __all__ = ["broker_url"]
 
 
 @pytest.fixture
-def account(set_up: Holdfast, harness: Harness) -> str:
+def account(cli: Holdfast, harness: Harness) -> str:
     """A client account that payouts are made from, with a balance of 500 since yesterday."""
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "clients", "--opening", "500", "--as-of", str(yesterday()))
-    assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
-    assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
+    assert cli.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert cli("bank", "account", "payouts", "sim", account).exit_code == 0
     return account
 
 
 def test_credits_payouts_and_refunds_reconcile_on_the_account_the_bank_reports(
-    set_up: Holdfast, account: str, make_harness: Callable[[ScriptedBank], Harness]
+    cli: Holdfast, account: str, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
     """Payouts and refunds count on the day of their debit; until then they are in transit."""
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
@@ -75,7 +75,7 @@ def test_credits_payouts_and_refunds_reconcile_on_the_account_the_bank_reports(
     harness.send_bank_events(bank_debited(fee | emitted | {"statement_line": fresh("line")}))
     closed = statement_data(account, str(today()), 500, 10_000, 70, -40, statement_id=statement)
     harness.send_bank_events(statement_closed(closed))
-    found = reconciled(set_up, account)
+    found = reconciled(cli, account)
     ids = [transfer.end_to_end_id for transfer in bank.submitted]
     assert (found["opening"], found["closing"], found["ledger"]) == (500, 10_530, 2_530)
     assert found["in_transit"] == [
@@ -95,66 +95,64 @@ def test_credits_payouts_and_refunds_reconcile_on_the_account_the_bank_reports(
         account, str(today()), 10_530, -5_000, -3_000, statement_id=emitted["statement_id"]
     )
     harness.send_bank_events(statement_closed(later))
-    found = reconciled(set_up, account)
+    found = reconciled(cli, account)
     assert (found["opening"], found["closing"], found["ledger"]) == (500, 2_530, 2_530)
     assert found["in_transit"] == []
     assert found["ok"] is True
-    assert "ok" in set_up("reconcile", "--account", account).out
-    books_are_right(set_up)
+    assert "ok" in cli("reconcile", "--account", account).out
+    books_are_right(cli)
 
 
-def test_unexplained_difference_fails_reconciliation(
-    set_up: Holdfast, account: str, harness: Harness
-) -> None:
+def test_unexplained_difference_fails_reconciliation(cli: Holdfast, account: str, harness: Harness) -> None:
     statement = statement_data(account, str(today()), 500, 100)
     harness.send_bank_events(statement_closed(statement))
-    lacking = reconciled(set_up, account, exit_code=1)
+    lacking = reconciled(cli, account, exit_code=1)
     assert lacking["difference"] == 100, "its line has not come"
     assert lacking["ok"] is False, "its line has not come"
-    assert "entries are missing" in set_up("reconcile", "--account", account).out
+    assert "entries are missing" in cli("reconcile", "--account", account).out
     emitted = {
         "account": account,
         "statement_id": statement["statement_id"],
         "booked_at": f"{today()}T12:00:00Z",
     }
     harness.send_bank_events(bank_credited(credit_data(order_data(splits={"s-1": 100}), **emitted)))
-    assert reconciled(set_up, account)["ok"]
+    assert reconciled(cli, account)["ok"]
     # The next one begins with other money than this one has ended with.
     harness.send_bank_events(statement_closed(statement_data(account, str(today()), 607)))
-    broken = reconciled(set_up, account, exit_code=1)
+    broken = reconciled(cli, account, exit_code=1)
     assert broken["difference"] == 7
     assert broken["continuous"] is False
 
 
-def test_business_day_without_a_statement_fails_reconciliation(set_up: Holdfast, harness: Harness) -> None:
+def test_business_day_without_a_statement_fails_reconciliation(cli: Holdfast, harness: Harness) -> None:
     """From Friday over a weekend to Tuesday: Monday is missing, and every business day since."""
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "clients")
-    assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
-    assert reconciled(set_up, account) == [], "registered today, so no day is over"
+    assert cli.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert reconciled(cli, account) == [], "registered today, so no day is over"
     for day in ("2026-11-20", "2026-11-24"):
         harness.send_bank_events(statement_closed(statement_data(account, day, 0)))
-    assert reconciled(set_up, account, "--day", "2026-11-24")["ok"]
-    assert reconciled(set_up, account, "--day", "2026-11-22") == []
-    monday = reconciled(set_up, account, "--day", "2026-11-23", exit_code=1)
+    assert reconciled(cli, account, "--day", "2026-11-24")["ok"]
+    assert reconciled(cli, account, "--day", "2026-11-22") == []
+    monday = reconciled(cli, account, "--day", "2026-11-23", exit_code=1)
     assert monday["day"] == "2026-11-23"
     assert monday["closing"] is None
     assert monday["ok"] is False
-    *missing, last = reconciled(set_up, account, exit_code=1)
+    *missing, last = reconciled(cli, account, exit_code=1)
     assert missing[0]["day"] == "2026-11-23"
     assert last["day"] == "2026-11-24"
     assert last["ok"] is True
-    assert set_up("reconcile", "--account", "nobody's").exit_code == 1
-    assert set_up("reconcile", "--day", "yesterday").exit_code == 2
+    assert cli("reconcile", "--account", "nobody's").exit_code == 1
+    assert cli("reconcile", "--day", "yesterday").exit_code == 2
 
 
-def test_skipped_day_is_accepted_by_statement_numbers_or_the_bank_calendar(set_up, harness):
+def test_skipped_day_is_accepted_by_statement_numbers_or_the_bank_calendar(cli, harness):
     bank = "quiet"
     account = fresh("ACC")
     harness.execute("INSERT INTO banks (bank_id) VALUES (:bank)", bank=bank)
     terms = ("--currency", "GBP", "--purpose", "clients")
-    assert set_up.approved("bank", "account", "add", bank, account, *terms).exit_code == 0
+    assert cli.approved("bank", "account", "add", bank, account, *terms).exit_code == 0
     for day, number in ((16, {"sequence": 7}), (18, {"sequence": 8}), (20, {})):
         data = statement_data(account, f"2020-11-{day}", 0) | {"currency": "GBP"} | number
         harness.send_bank_events(an_event(f"/banks/{bank}", "bank.statement_closed", data))
@@ -173,14 +171,14 @@ def test_skipped_day_is_accepted_by_statement_numbers_or_the_bank_calendar(set_u
 
     assert accepted_with((), every_business_day=True) == [True, False]
     assert accepted_with((), every_business_day=False) == [True, True]
-    assert reconciled(set_up, account)["ok"]
+    assert reconciled(cli, account)["ok"]
     assert accepted_with([date(2020, 11, 19)], every_business_day=True) == [True, True]
     # The next year's list does not turn a past holiday into a missing day.
     assert accepted_with([date(2021, 1, 1)], every_business_day=True) == [True, True]
 
 
 def test_credit_from_before_an_accounts_registration_counts_as_in_transit(
-    set_up: Holdfast, harness: Harness
+    cli: Holdfast, harness: Harness
 ) -> None:
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
@@ -190,18 +188,18 @@ def test_credit_from_before_an_accounts_registration_counts_as_in_transit(
     )
     harness.send_bank_events(bank_credited(line))
     terms = ("--currency", "CNY", "--purpose", "clients")
-    assert set_up.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
+    assert cli.approved("bank", "account", "add", "sim", account, *terms).exit_code == 0
     harness.send_bank_events(
         statement_closed(statement_data(account, str(today()), 0, 10_000, statement_id=statement))
     )
-    found = reconciled(set_up, account)
+    found = reconciled(cli, account)
     assert found["ledger"] == 0
     assert found["ok"] is True
     assert found["in_transit"] == [{"what": "credit", "amount": 10_000, "id": line["statement_line"]}]
 
 
 def test_order_reconciles_from_credit_to_payout_at_a_third_party_bank(
-    set_up: Holdfast, make_harness: Callable[[Bank], Harness], engine: Engine, tmp_path: Path
+    cli: Holdfast, make_harness: Callable[[Bank], Harness], engine: Engine, tmp_path: Path
 ) -> None:
     """As in a private installation, the first statement registers its account, including earlier entries."""
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, MockBank.ACCOUNT))
@@ -228,8 +226,8 @@ def test_order_reconciles_from_credit_to_payout_at_a_third_party_bank(
             commands = [*find_commands(connection, profile)]
         for command in commands:
             if MockBank.ACCOUNT in command:
-                assert set_up.approved(*command).exit_code == 0
-        return reconciled(set_up, MockBank.ACCOUNT)
+                assert cli.approved(*command).exit_code == 0
+        return reconciled(cli, MockBank.ACCOUNT)
 
     with closing(connector.kept), closing(MockBank(*_folders(profile), tmp_path)) as bank:
         harness.send_orders(order_paid(platform.shop, order))
@@ -249,7 +247,7 @@ def test_order_reconciles_from_credit_to_payout_at_a_third_party_bank(
     assert "payout.settled" in [event.type for event in harness.emitted]
     assert (found["closing"], found["ledger"], found["in_transit"]) == (opening, opening, [])
     notice = f"account {MockBank.ACCOUNT} of bank haus was registered automatically by its first statement"
-    assert notice in set_up("audit", "--json").json["notices"]
+    assert notice in cli("audit", "--json").json["notices"]
 
 
 def _folders(profile: Profile) -> tuple[Path, Path]:

@@ -18,7 +18,7 @@ from infra.crypto.destinations import mask_iban
 from infra.postgres.tables import metadata
 from tests.integration.accounting.retention.retention_support import catch_up, sign_chain
 from tests.integration.command_support.data_losses import record_a_loss
-from tests.integration.command_support.forgotten_transfers import ListingBank
+from tests.integration.command_support.lost_transfers import ListingBank
 from tests.integration.command_support.proven import runner
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.canaries import spellings

@@ -26,12 +26,12 @@ from workers.payment.statement_entries import handlers as statement_entries
 
 
 def test_requirement_over_all_money_states_equals_the_bank_balance(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
     """It falls short after a release without a credit and an unexplained debit."""
     harness = make_harness(ScriptedBank(submit=[SETTLED, PENDING]))
-    account = an_account(set_up, harness, "CNY")
-    assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
+    account = an_account(cli, harness, "CNY")
+    assert cli("bank", "account", "payouts", "sim", account).exit_code == 0
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{today()}T00:00:00Z"}
     platform = harness.platform(harness.a_shop(fee_bps=250))
 
@@ -59,7 +59,7 @@ def test_requirement_over_all_money_states_equals_the_bank_balance(
     statement_entries.receive_bank_events(
         harness.transactions, [bank_credited(credit_data(newest, **emitted))]
     )
-    found = safeguarded(set_up, "CNY")
+    found = safeguarded(cli, "CNY")
     assert found == {
         "day": str(today()),
         "currency": "CNY",
@@ -80,7 +80,7 @@ def test_requirement_over_all_money_states_equals_the_bank_balance(
         "ok": True,
     }
     harness.run()
-    _cause_and_cover_a_shortfall(set_up, harness, account)
+    _cause_and_cover_a_shortfall(cli, harness, account)
 
 
 def _cause_and_cover_a_shortfall(holdfast: Holdfast, harness: Harness, account: str) -> None:
@@ -108,9 +108,9 @@ def _cause_and_cover_a_shortfall(holdfast: Holdfast, harness: Harness, account: 
     assert found["booked"] == [{"what": "own_money_in", "amount": 1_030, "id": line["statement_line"]}]
 
 
-def test_safeguarding_counts_entries_on_their_bank_booking_day(set_up: Holdfast, harness: Harness) -> None:
+def test_safeguarding_counts_entries_on_their_bank_booking_day(cli: Holdfast, harness: Harness) -> None:
     """Entries are reported the next morning. Those since the last statement count as they were reported."""
-    account = an_account(set_up, harness, "EUR")
+    account = an_account(cli, harness, "EUR")
     shop = harness.a_shop()
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{yesterday()}T12:00:00Z"}
     order = order_data(splits={"s-1": 5_000}, currency="EUR")
@@ -121,21 +121,21 @@ def test_safeguarding_counts_entries_on_their_bank_booking_day(set_up: Holdfast,
     unknown = order_data(splits={"s-1": 700}, currency="EUR")
     of_today = {"account": account, "booked_at": f"{today()}T00:00:00Z"}
     harness.send_bank_events(bank_credited(credit_data(unknown, **of_today)))
-    found = safeguarded(set_up, "EUR")
+    found = safeguarded(cli, "EUR")
     assert (found["day"], found["by"]["received"], found["by"]["held"]) == (str(yesterday()), 5_000, 0)
     assert found["requirement"] == 5_000
     assert found["resource"] == 5_000
     assert found["ok"] is True
-    found = safeguarded(set_up, "EUR", "--day", str(today()))
+    found = safeguarded(cli, "EUR", "--day", str(today()))
     assert (found["by"]["suspense"], found["by"]["held"]) == (700, 5_000)
     assert found["requirement"] == 5_700
     assert found["resource"] == 5_700
     assert found["ok"] is True
 
 
-def test_wrongly_matched_credit_counts_once_in_the_requirement(set_up: Holdfast, harness: Harness) -> None:
+def test_wrongly_matched_credit_counts_once_in_the_requirement(cli: Holdfast, harness: Harness) -> None:
     """The match is undone, the credit is assigned to another order, and the bank reverses a part of it."""
-    account = an_account(set_up, harness, "USD")
+    account = an_account(cli, harness, "USD")
     shop = harness.a_shop()
     wrong, right = (order_data(splits={"s-1": 500}, currency="USD") for _ in range(2))
     line = credit_data(wrong, account=account, statement_id=fresh("st"), booked_at=f"{today()}T00:00:00Z")
@@ -147,31 +147,31 @@ def test_wrongly_matched_credit_counts_once_in_the_requirement(set_up: Holdfast,
     def found() -> tuple[dict[str, int], int]:
         with harness.engine.connect() as connection:
             assert_equal_on_each_day(connection)
-        report = safeguarded(set_up, "USD")
+        report = safeguarded(cli, "USD")
         return {what: minor for what, minor in report["by"].items() if minor}, report["difference"]
 
     assert found() == ({"held": 500}, -200), "the bank has booked a debit that it has not told"
-    assert set_up("suspense", "undo", "sim", line["statement_line"], *BY_TWO).exit_code == 0
+    assert cli("suspense", "undo", "sim", line["statement_line"], *BY_TWO).exit_code == 0
     assert found() == ({"suspense": 500}, -200)
     to_order = ("--shop", shop, "--order", right["order_id"])
-    assert set_up("suspense", "assign", "sim", line["statement_line"], *to_order, *BY_TWO).exit_code == 0
+    assert cli("suspense", "assign", "sim", line["statement_line"], *to_order, *BY_TWO).exit_code == 0
     assert found() == ({"held": 500}, -200)
     part = line | {"amount": 200, "statement_line": fresh("line"), "takes_back": line["statement_line"]}
     harness.send_bank_events(bank_debited(part | {"reason": "MD06"}))
     assert found() == ({"held": 300}, 0)
 
 
-def test_cash_without_a_bank_account_fails_safeguarding(set_up: Holdfast, harness: Harness) -> None:
+def test_cash_without_a_bank_account_fails_safeguarding(cli: Holdfast, harness: Harness) -> None:
     """The sums agree, but the account that holds the money is unknown."""
-    account = an_account(set_up, harness, "GBP", "--opening", "500", "--as-of", str(yesterday()))
+    account = an_account(cli, harness, "GBP", "--opening", "500", "--as-of", str(yesterday()))
     order = order_data(splits={"s-1": 500}, currency="GBP")
     harness.send_orders(order_paid(harness.a_shop(), order))
     harness.send_bank_events(bank_credited(credit_data(order)))
-    found = safeguarded(set_up, "GBP")
+    found = safeguarded(cli, "GBP")
     assert found["requirement"] == 500
     assert found["difference"] == 0
     assert found["ok"] is False
-    assert "not assigned to an account" in set_up("safeguarding").out
+    assert "not assigned to an account" in cli("safeguarding").out
     assign = ("bank", "account", "assign", "sim", account, "--amount", "500", "--id", "opening")
-    assert set_up(*assign, *BY_TWO).exit_code == 0
-    assert safeguarded(set_up, "GBP")["ok"]
+    assert cli(*assign, *BY_TWO).exit_code == 0
+    assert safeguarded(cli, "GBP")["ok"]

@@ -7,7 +7,7 @@ import pytest
 
 from infra.settings import DAY_SECONDS
 from tests.integration.banks.iso20022.connector_process import Running, environment
-from tests.integration.command_support.client_accounts import BY_TWO, relay_looks, safeguarded
+from tests.integration.command_support.client_accounts import BY_TWO, record_closed_days, safeguarded
 from tests.integration.command_support.connected_bank import STRIPE, Bank, major, stripe_report
 from tests.integration.holdfast.console.office import Office
 from tests.workflow_support import iso_files as iso
@@ -30,7 +30,7 @@ def day(number):
 
 
 @pytest.fixture
-def bank(clock, set_up, harness, environment, broker_url, tmp_path):  # noqa: PLR0917
+def bank(clock, cli, harness, environment, broker_url, tmp_path):  # noqa: PLR0917
     clock.run()
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus')")
     with closing(Inbound(broker_url)) as inbound:
@@ -69,10 +69,10 @@ def statement(bank, number, amount, text, **details):
     return next(data["statement_line"] for data in published if "statement_line" in data)
 
 
-def test_daily_safeguarding_neither_invents_nor_hides_a_shortfall(clock, set_up, harness, bank, console):
-    an_opening_balance_is_named_beside_the_surplus(set_up, harness, bank, console)
-    a_recall_that_the_seller_bears_is_no_shortfall(clock, set_up, harness, bank)
-    a_won_chargeback_of_an_erased_seller_is_a_to_do(set_up, harness, bank, console)
+def test_daily_safeguarding_neither_invents_nor_hides_a_shortfall(clock, cli, harness, bank, console):
+    an_opening_balance_is_named_beside_the_surplus(cli, harness, bank, console)
+    a_recall_that_the_seller_bears_is_no_shortfall(clock, cli, harness, bank)
+    a_won_chargeback_of_an_erased_seller_is_a_to_do(cli, harness, bank, console)
 
     assert "EUR: yes." in console.read("/")
     statement(bank, 0, -1_250, "Account fee", code="ACMT/MDOP/CHRG")
@@ -92,7 +92,7 @@ def an_opening_balance_is_named_beside_the_surplus(holdfast, harness, bank, cons
     assert NOTE in " ".join(holdfast(*add[:3], "--help").out.split())
     bank.balance = 500_000
     statement(bank, -4, -17_000, "Direct debit", code="ACMT/MDOP/CHRG")
-    relay_looks(harness)
+    record_closed_days(harness)
     found = safeguarded(holdfast, "EUR")
     assert found["ok"] is True
     assert found["difference"] == 483_000
@@ -115,7 +115,7 @@ def a_recall_that_the_seller_bears_is_no_shortfall(clock, holdfast, harness, ban
     assert shop.has("s-1") == 18_000
     clock.run()
     statement(bank, -1, -20_000, order["bank_reference"], reversal=True, return_reason="FOCR")
-    relay_looks(harness)
+    record_closed_days(harness)
     recorded = holdfast("safeguarding", "--records", "--day", str(day(-1)), "--json").json
     assert [(record["verdict"], record["requirement"], record["resource"]) for record in recorded] == [
         ("ok", 0, 0)

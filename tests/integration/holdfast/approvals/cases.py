@@ -27,7 +27,7 @@ from tests.integration.command_support.file_debits import (
     add_debit_without_ids,
     add_submitted_file,
 )
-from tests.integration.command_support.forgotten_transfers import forgotten_payout
+from tests.integration.command_support.lost_transfers import lost_payout
 from tests.integration.command_support.recorded_messages import a_message, record
 from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
 from tests.workflow_support import iso_files as iso
@@ -434,14 +434,14 @@ def a_banks_message(world):
 
 @case("recover adopt payout")
 def a_lost_payout(world):
-    forgotten_payout(world.bank, world.shop, "w-1", 4_000)
+    lost_payout(world.bank, world.shop, "w-1", 4_000)
     return "--shop", world.shop, "--withdrawal", "w-1", "--seller", world.seller(), "--destination", "d-1"
 
 
 @case("recover adopt refund")
 def a_lost_refund(world):
     sent = key_id("refund", world.shop, "refund", "r-1").hex
-    world.bank.words[sent] = BankStatus.SETTLED
+    world.bank.statuses[sent] = BankStatus.SETTLED
     world.bank.amounts[sent] = (4_000, "CNY")
     order = world.paid_order()["order_id"]
     return "--shop", world.shop, "--refund", "r-1", "--order", order, "--part", "s-1=40.00 CNY"

@@ -8,7 +8,7 @@ from accounting.actions.fields import ValidationContext
 from accounting.audit.invariants import operators as audit
 from accounting.operators.commands import RemoveOperator
 from holdfast.approvals.catalogue import all_commands
-from tests.integration.command_support.forgotten_transfers import ListingBank
+from tests.integration.command_support.lost_transfers import ListingBank
 from tests.integration.holdfast.approvals.cases import CASES, World
 from tests.integration.holdfast.console.office import text_of
 from tests.workflow_support.dual_control import two_operator_commands

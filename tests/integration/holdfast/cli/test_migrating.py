@@ -34,7 +34,7 @@ def upgrade():
 
 
 @pytest.fixture
-def owner(set_up, database_url):
+def owner(cli, database_url):
     with psycopg.connect(database_url, autocommit=True) as connection:
         yield connection
 
@@ -62,12 +62,12 @@ def rolled_back(owner):
     """)
 
 
-def test_migrate_leaves_a_newer_schema_and_its_privileges_alone(set_up, rolled_back):
-    ran = set_up("migrate")
+def test_migrate_leaves_a_newer_schema_and_its_privileges_alone(cli, rolled_back):
+    ran = cli("migrate")
     assert ran.exit_code == 0, ran.err
     assert f"unchanged: revision {NEWER} is newer" in ran.err, ran.err
     assert "--finalize" not in ran.out
-    reported = set_up("migrate", "--json").json
+    reported = cli("migrate", "--json").json
     assert [reported[name] for name in ("revision", "contraction_waiting", "roles_granted")] == [
         NEWER,
         None,
@@ -80,8 +80,8 @@ def test_migrate_leaves_a_newer_schema_and_its_privileges_alone(set_up, rolled_b
     "command",
     ["migrate --finalize", "migrate --finalize --ignore-connected", "database roles", "database roles --sql"],
 )
-def test_older_release_refuses_to_finalize_or_grant_on_a_newer_schema(set_up, rolled_back, command):
-    ran = set_up(*command.split())
+def test_older_release_refuses_to_finalize_or_grant_on_a_newer_schema(cli, rolled_back, command):
+    ran = cli(*command.split())
     assert ran.exit_code == 1, ran.err
     assert "the newer release" in ran.err, ran.err
     assert ran.out == "", ran.err
@@ -96,9 +96,9 @@ def test_older_release_refuses_to_finalize_or_grant_on_a_newer_schema(set_up, ro
     ],
 )
 @pytest.mark.usefixtures("rolled_back")
-def test_migrate_refuses_an_incompatible_or_foreign_schema(set_up, owner, change, expected):
+def test_migrate_refuses_an_incompatible_or_foreign_schema(cli, owner, change, expected):
     owner.execute(change)
-    ran = set_up("migrate")
+    ran = cli("migrate")
     assert ran.exit_code == 1, ran.err
     assert expected in ran.err, ran.err
 
@@ -151,11 +151,11 @@ def test_migration_blocked_by_pg_dump_names_it_and_succeeds_when_repeated(
     assert is_valid == (True,)
 
 
-def test_lock_timeout_advises_repeating_the_command(set_up, database_url, monkeypatch):
+def test_lock_timeout_advises_repeating_the_command(cli, database_url, monkeypatch):
     monkeypatch.setenv("HOLDFAST_LOCK_TIMEOUT_MS", "100")
     with psycopg.connect(database_url) as other:
         other.execute("LOCK TABLE shops")
-        ran = set_up("shop", "list")
+        ran = cli("shop", "list")
     assert ran.exit_code == 1
     assert "repeat the command when that transaction has ended" in ran.err
 

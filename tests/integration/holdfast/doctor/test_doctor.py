@@ -60,9 +60,9 @@ Checks = dict[str, dict[str, Any]]
 
 
 @pytest.fixture
-def set_up(set_up: Holdfast) -> Holdfast:
-    assert set_up("topology", "apply").exit_code == 0
-    return set_up
+def cli(cli: Holdfast) -> Holdfast:
+    assert cli("topology", "apply").exit_code == 0
+    return cli
 
 
 @pytest.fixture
@@ -95,10 +95,10 @@ def examine(holdfast: Holdfast) -> Checks:
     return checks
 
 
-def test_write_access_is_probed_by_a_rolled_back_write(set_up: Holdfast, engine: Engine) -> None:
+def test_write_access_is_probed_by_a_rolled_back_write(cli: Holdfast, engine: Engine) -> None:
     with engine.connect() as connection:
         before = connection.execute(text("SELECT count(*) FROM operator_actions")).scalar_one()
-    checks = examine(set_up)
+    checks = examine(cli)
     assert checks["writes"]["ok"], checks["writes"]
     assert checks["broker alarms"]["ok"], checks["broker alarms"]
     assert checks["shops"]["ok"], checks["shops"]
@@ -108,9 +108,9 @@ def test_write_access_is_probed_by_a_rolled_back_write(set_up: Holdfast, engine:
 
 
 def test_stuck_deferred_work_names_its_queue_and_unresponsive_consumer(
-    set_up: Holdfast, engine: Engine, broker_url: str
+    cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
-    assert examine(set_up)["deferred work"]["level"] == "ok"
+    assert examine(cli)["deferred work"]["level"] == "ok"
     with engine.begin() as connection:
         deferred = DeferredCommand(
             queue="escrow.release",
@@ -123,10 +123,10 @@ def test_stuck_deferred_work_names_its_queue_and_unresponsive_consumer(
         connection.execute(text("UPDATE deferred_commands SET deferred_at = now() - interval '400 seconds'"))
         store_lease(connection, "payment.bank", uuid4())
     try:
-        missing = examine(set_up)["deferred work"]
+        missing = examine(cli)["deferred work"]
         with channel(broker_url) as hung:
             hung.basic_consume("payment.bank", lambda *_: None)
-            silent = examine(set_up)["deferred work"]
+            silent = examine(cli)["deferred work"]
     finally:
         with engine.begin() as connection:
             connection.execute(text("TRUNCATE deferred_commands, consumer_leases"))
@@ -136,9 +136,9 @@ def test_stuck_deferred_work_names_its_queue_and_unresponsive_consumer(
     assert f"bank-events process {os.getpid()} on" in silent["detail"]
 
 
-def test_read_only_database_is_reported(set_up: Holdfast, database_url: str) -> None:
+def test_read_only_database_is_reported(cli: Holdfast, database_url: str) -> None:
     with read_only_database(database_url):
-        checks = examine(set_up)
+        checks = examine(cli)
     assert "read-only" in checks["writes"]["detail"]
     assert "demoted" in checks["writes"]["remedy"]
     assert checks["database"]["ok"]
@@ -171,40 +171,40 @@ def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
 
 
 @pytest.mark.typed_names
-def test_full_database_disk_is_reported(set_up: Holdfast, full_disk: None) -> None:
-    checks = examine(set_up)
+def test_full_database_disk_is_reported(cli: Holdfast, full_disk: None) -> None:
+    checks = examine(cli)
     assert "disk is full" in checks["writes"]["detail"]
     assert "No space left on device" in checks["writes"]["detail"]
     assert checks["database"]["ok"], "reads work"
     assert checks.keys() >= DATABASE_CHECKS
 
 
-def test_privilege_missing_from_a_worker_role_is_reported(set_up: Holdfast, database_url: str) -> None:
-    assert examine(set_up)["rights"]["ok"]
+def test_privilege_missing_from_a_worker_role_is_reported(cli: Holdfast, database_url: str) -> None:
+    assert examine(cli)["rights"]["ok"]
     with psycopg.connect(database_url, autocommit=True) as owner:
         role = role_name("escrow")
         owner.execute(f"REVOKE INSERT, SELECT ON holds FROM {role}")
-    found = examine(set_up)["rights"]
+    found = examine(cli)["rights"]
     assert found["detail"] == f"{role}: INSERT on holds, {role}: SELECT on holds: missing"
     assert "holdfast migrate" in found["remedy"]
-    assert set_up("migrate").exit_code == 0
-    assert examine(set_up)["rights"]["ok"]
+    assert cli("migrate").exit_code == 0
+    assert examine(cli)["rights"]["ok"]
 
 
-def test_public_create_privilege_on_the_schema_is_reported(set_up: Holdfast, database_url: str) -> None:
+def test_public_create_privilege_on_the_schema_is_reported(cli: Holdfast, database_url: str) -> None:
     """PostgreSQL 14 grants it and upgrades keep it. Anyone could create objects that pass for Holdfast's."""
     with psycopg.connect(database_url, autocommit=True) as owner:
         owner.execute(f"GRANT CREATE ON SCHEMA {read_schema()} TO PUBLIC")
-        found = examine(set_up)["rights"]
+        found = examine(cli)["rights"]
         assert not found["ok"]
         owner.execute(found["remedy"].partition(": ")[2])
-    assert examine(set_up)["rights"]["ok"]
+    assert examine(cli)["rights"]["ok"]
 
 
 @pytest.mark.release
-def test_commits_waiting_for_a_dead_standby_are_reported(set_up: Holdfast, test_servers: Any) -> None:
+def test_commits_waiting_for_a_dead_standby_are_reported(cli: Holdfast, test_servers: Any) -> None:
     with dead_synchronous_standby(test_servers.database_server_url):
-        checks = examine(set_up)
+        checks = examine(cli)
     assert "synchronous_standby_names = 'nobody'" in checks["writes"]["detail"]
     assert "standby" in checks["writes"]["remedy"]
     assert "Under Patroni, turn off synchronous_mode_strict" in checks["writes"]["remedy"]
@@ -213,13 +213,13 @@ def test_commits_waiting_for_a_dead_standby_are_reported(set_up: Holdfast, test_
 
 
 def test_unresponsive_database_does_not_prevent_the_other_checks(
-    set_up: Holdfast, database_url: str, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, database_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     link = FrozenLink(database_url)
     link.freeze()
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", link.url)
     try:
-        checks = examine(set_up)
+        checks = examine(cli)
     finally:
         link.close()
     assert "does not answer" in checks["database"]["detail"]
@@ -228,10 +228,10 @@ def test_unresponsive_database_does_not_prevent_the_other_checks(
 
 
 @pytest.mark.release
-def test_locked_table_fails_only_the_check_that_reads_it(set_up: Holdfast, database_url: str) -> None:
+def test_locked_table_fails_only_the_check_that_reads_it(cli: Holdfast, database_url: str) -> None:
     with psycopg.connect(database_url) as connection:
         connection.execute("LOCK TABLE recorded_messages")
-        checks = examine(set_up)
+        checks = examine(cli)
     assert not checks["quarantine"]["ok"]
     assert "took too long" in checks["quarantine"]["detail"]
     assert checks.keys() >= DATABASE_CHECKS
@@ -243,13 +243,13 @@ def test_locked_table_fails_only_the_check_that_reads_it(set_up: Holdfast, datab
     ("alarm", "kind"), [(memory_alarm, "memory"), (disk_alarm, "disk")], ids=["memory", "disk"]
 )
 def test_broker_alarm_is_reported(
-    set_up: Holdfast,
+    cli: Holdfast,
     monitored_broker: PrivateRabbitMQ,
     alarm: Callable[[PrivateRabbitMQ], AbstractContextManager[None]],
     kind: str,
 ) -> None:
     with alarm(monitored_broker):
-        checks = examine(set_up)
+        checks = examine(cli)
     found = checks["broker alarms"]
     assert not found["ok"]
     assert kind in found["detail"]
@@ -260,10 +260,10 @@ def test_broker_alarm_is_reported(
 
 @pytest.mark.release
 def test_broker_that_accepts_connections_but_hangs_is_reported(
-    set_up: Holdfast, monitored_broker: PrivateRabbitMQ
+    cli: Holdfast, monitored_broker: PrivateRabbitMQ
 ) -> None:
     with stopped_broker(monitored_broker):
-        checks = examine(set_up)
+        checks = examine(cli)
     assert "accepts connections and does not answer" in checks["broker"]["detail"]
     assert "machine" in checks["broker"]["remedy"]
     assert checks.keys() >= DATABASE_CHECKS
@@ -271,12 +271,12 @@ def test_broker_that_accepts_connections_but_hangs_is_reported(
 
 
 @pytest.mark.release
-def test_a_slow_broker_is_checked_to_the_end(set_up: Holdfast, broker_url: str, monkeypatch) -> None:
+def test_a_slow_broker_is_checked_to_the_end(cli: Holdfast, broker_url: str, monkeypatch) -> None:
     """The topology takes hundreds of round trips, each of which the broker answers."""
     port = urlsplit(broker_url).port
     with running_proxy({"broker": Route(port, round_trip_ms=35)}) as proxy:
         monkeypatch.setenv("HOLDFAST_BROKER_URL", broker_url.replace(f":{port}", f":{proxy.ports['broker']}"))
-        checks = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
+        checks = {check["name"]: check for check in cli("doctor", "--json").json["checks"]}
     assert checks["broker"]["ok"]
     assert checks["topology"]["level"] == "warning", checks["topology"]
     assert checks["topology"]["detail"].startswith("up to date")
@@ -285,29 +285,29 @@ def test_a_slow_broker_is_checked_to_the_end(set_up: Holdfast, broker_url: str, 
 
 @pytest.mark.release
 def test_connection_limit_is_reported_with_the_brokers_message(
-    set_up: Holdfast, broker: PrivateRabbitMQ, broker_url: str
+    cli: Holdfast, broker: PrivateRabbitMQ, broker_url: str
 ) -> None:
     with no_connection_left(broker, broker_url):
-        found = examine(set_up)["broker"]
+        found = examine(cli)["broker"]
     assert "connection limit (0) is reached" in found["detail"]
     assert "virtual host for this user" not in found["detail"]
     assert "raise the limit" in found["remedy"]
 
 
 def test_missing_virtual_host_is_reported_with_the_brokers_message(
-    set_up: Holdfast, broker_url: str, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, broker_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_BROKER_URL", f"{broker_url}-not-there")
-    found = examine(set_up)["broker"]
+    found = examine(cli)["broker"]
     assert "no such virtual host" in found["detail"]
     assert "-not-there" in found["detail"]
 
 
 def test_unconsumed_shop_queue_is_blamed_on_the_shop_not_the_relay(
-    set_up: Holdfast, engine: Engine, broker_url: str
+    cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     shop = fresh("slow")
-    assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    assert cli("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
     with channel(broker_url) as open_channel:
         open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
         open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
@@ -322,7 +322,7 @@ def test_unconsumed_shop_queue_is_blamed_on_the_shop_not_the_relay(
             {"shop": shop},
         )
     try:
-        checks = examine(set_up)
+        checks = examine(cli)
     finally:
         with engine.begin() as connection:
             connection.execute(text("DELETE FROM outbox WHERE shop_id = :shop"), {"shop": shop})
@@ -335,7 +335,7 @@ def test_unconsumed_shop_queue_is_blamed_on_the_shop_not_the_relay(
 
 
 def test_small_shop_backlog_is_shown_including_unacknowledged_messages(
-    set_up: Holdfast, broker_url: str, test_servers: Any, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, broker_url: str, test_servers: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def detail() -> str:
         [found] = check_shops()
@@ -344,7 +344,7 @@ def test_small_shop_backlog_is_shown_including_unacknowledged_messages(
         return found.detail
 
     shop = fresh("hung")
-    assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    assert cli("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
     monkeypatch.delenv("HOLDFAST_BROKER_MANAGEMENT_URL", raising=False)
     with channel(broker_url) as open_channel:
         for _ in range(3):
@@ -359,11 +359,11 @@ def test_small_shop_backlog_is_shown_including_unacknowledged_messages(
 
 
 def test_denied_queue_access_is_reported_with_a_remedy(
-    set_up: Holdfast, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """RabbitMQ 4.3 requires a permission even for a passive declare; older versions never refuse one."""
     shop = fresh("shop")
-    assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    assert cli("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
     declare = BlockingChannel.queue_declare
 
     def refuse(channel: Any, queue: str, *, passive: bool = False, **others: Any) -> Any:
@@ -372,7 +372,7 @@ def test_denied_queue_access_is_reported_with_a_remedy(
         return declare(channel, queue, passive=passive, **others)
 
     monkeypatch.setattr(BlockingChannel, "queue_declare", refuse)
-    checks = examine(set_up)
+    checks = examine(cli)
     for line, queue in (("workers", "escrow.hold"), ("shops", f"events.{shop}")):
         assert checks[line]["detail"] == f"the broker denies access to {queue} (ACCESS_REFUSED - {queue})"
         assert "operators.env" in checks[line]["remedy"]
@@ -380,7 +380,7 @@ def test_denied_queue_access_is_reported_with_a_remedy(
 
 
 def test_unattempted_outbox_rows_are_blamed_on_the_relay(
-    set_up: Holdfast, harness: Harness, engine: Engine
+    cli: Holdfast, harness: Harness, engine: Engine
 ) -> None:
     shop = harness.a_shop()
     with engine.begin() as connection:
@@ -393,7 +393,7 @@ def test_unattempted_outbox_rows_are_blamed_on_the_relay(
             {"shop": shop},
         )
     try:
-        checks = examine(set_up)
+        checks = examine(cli)
     finally:
         with engine.begin() as connection:
             connection.execute(text("DELETE FROM outbox WHERE shop_id = :shop"), {"shop": shop})
@@ -402,7 +402,7 @@ def test_unattempted_outbox_rows_are_blamed_on_the_relay(
 
 
 def test_missing_setting_is_an_error_except_for_an_operators_login(
-    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
     assert [finding.level for finding in (*check_settings(), *check_bank())] == ["ok", "warning", "warning"]

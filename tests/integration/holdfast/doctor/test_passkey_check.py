@@ -20,16 +20,16 @@ HOST = urlsplit(ORIGIN).hostname
 
 
 @pytest.fixture
-def shop(set_up, harness):
+def shop(cli, harness):
     """A shop that requires passkeys, with the seller page enabled and one passkey registered."""
     shop = HandlerShop(harness)
-    enable_page(set_up, shop)
+    enable_page(cli, shop)
     execute(harness, UpdateShop(shop=shop.id, require_passkey=True))
     harness.send_seller_requests(shop.platform.enrols("s-1", registers=Device()))
     yield shop
     execute(harness, UpdateShop(shop=shop.id, require_passkey=False))
     if harness.value("SELECT passkey_id FROM sellers WHERE shop_id = :shop", shop=shop.id):
-        reset_password(set_up, shop)
+        reset_password(cli, shop)
 
 
 def enable_page(holdfast, shop):
@@ -53,14 +53,14 @@ def examine(harness, url, role="operator"):
         return next(iter(merge_by_name(check_passkeys(connection, load_settings(sellers_url=url)))), None)
 
 
-def test_passkey_check_is_omitted_if_no_shop_uses_passkeys(set_up, harness):
+def test_passkey_check_is_omitted_if_no_shop_uses_passkeys(cli, harness):
     HandlerShop(harness).enrol("s-1")
     assert examine(harness, None) is None
     assert examine(harness, "http://127.0.0.1:8490") is None
     assert examine(harness, ORIGIN, role="viewer") is None
 
 
-def test_passkey_of_an_old_host_name_is_reported_until_reset(set_up, harness, shop, monkeypatch):
+def test_passkey_of_an_old_host_name_is_reported_until_reset(cli, harness, shop, monkeypatch):
     moved = f"https://new.{HOST}"
     monkeypatch.setenv("HOLDFAST_SELLERS_URL", moved)
     [found] = merge_by_name(finding for finding in check_database() if finding.name == "passkeys")
@@ -69,7 +69,7 @@ def test_passkey_of_an_old_host_name_is_reported_until_reset(set_up, harness, sh
     for url in (ORIGIN, f"https://{HOST.upper()}:9443/"):
         found = examine(harness, url)
         assert (found.level, found.detail) == ("ok", f"1 registered for {HOST}")
-    reset_password(set_up, shop)
+    reset_password(cli, shop)
     assert examine(harness, moved).level == "ok"
 
 
@@ -84,12 +84,12 @@ def test_passkeys_need_a_host_name_in_the_seller_page_url(harness, shop):
     assert (found.level, found.detail) == ("warning", "not checked: HOLDFAST_SELLERS_URL is not set")
 
 
-def test_disabled_seller_page_is_reported_if_passkeys_are_in_use(set_up, harness, shop):
-    set_up("shop", "page", "disable", shop.id)
+def test_disabled_seller_page_is_reported_if_passkeys_are_in_use(cli, harness, shop):
+    cli("shop", "page", "disable", shop.id)
     found = examine(harness, ORIGIN)
     assert found.level == "error"
     assert f"not enabled for {shop.id}" in found.detail
     execute(harness, UpdateShop(shop=shop.id, require_passkey=False))
     assert examine(harness, ORIGIN).level == "warning"
-    enable_page(set_up, shop)
+    enable_page(cli, shop)
     assert examine(harness, ORIGIN).level == "ok"

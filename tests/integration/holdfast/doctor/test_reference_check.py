@@ -18,9 +18,9 @@ ACCOUNT = "12345678"
 
 
 @pytest.fixture
-def operate(set_up):
+def operate(cli):
     def operate(*arguments):
-        ran = set_up(*arguments, *BY_TWO)
+        ran = cli(*arguments, *BY_TWO)
         assert ran.exit_code == 0, ran.err
 
     return operate

@@ -24,11 +24,11 @@ BEFORE = "0125"
 
 
 @pytest.fixture
-def upgrading(set_up, engine, monkeypatch):
+def upgrading(cli, engine, monkeypatch):
     """The CLI on a database that is migrated but not finalized, with no wait for processes to stop."""
     monkeypatch.setattr(schema, "_STOPPING_SECONDS", 0)
     with unfinalized(engine, BEFORE):
-        yield set_up
+        yield cli
 
 
 def before_0_8(url, process):
@@ -141,7 +141,7 @@ def test_doctor_reports_an_error_after_finalize_ignored_a_connected_process(upgr
         assert upgrading("migrate", "--finalize").exit_code == 0, "a repetition excludes nothing more"
 
 
-def test_a_login_without_special_rights_sees_other_logins_processes(set_up, database_url, engine):
+def test_a_login_without_special_rights_sees_other_logins_processes(cli, database_url, engine):
     password = secrets.token_hex(8)
     logins = {role: f"{role}_{secrets.token_hex(4)}" for role in ("escrow", "viewer")}
     with engine.begin() as connection:
@@ -164,7 +164,7 @@ def test_a_login_without_special_rights_sees_other_logins_processes(set_up, data
 
 
 def test_revisions_are_visible_through_a_pooler_until_the_client_disconnects(
-    set_up, database_url, engine, tmp_path
+    cli, database_url, engine, tmp_path
 ):
     def seen():
         return [(session.process, session.revision) for session in sessions_in(engine)]

@@ -231,7 +231,7 @@ def test_tables_in_another_schema_are_not_migrated_a_second_time(
 
 
 @pytest.fixture
-def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
+def unused_log(cli: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     """Give the worker a fresh logger, because the CLI commands of the set-up log only errors."""
     structlog.reset_defaults()
     monkeypatch.setattr("workers.runtime.process.log", structlog.get_logger())
@@ -263,13 +263,13 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
 )
 @pytest.mark.typed_names
 def test_connection_limit_too_low_for_the_pools_is_reported(
-    set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, message: str, is_ok: bool
+    cli: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, message: str, is_ok: bool
 ) -> None:
     with altered(database_url, limit, back=back):
         # Before the command, which sets logging up for itself.
         with database_engine(database_url) as engine, capture_logs() as lines:
             check_deployment(engine, settings_for(database_url))
-        [server] = [check for check in set_up("doctor", "--json").json["checks"] if check["name"] == "server"]
+        [server] = [check for check in cli("doctor", "--json").json["checks"] if check["name"] == "server"]
     assert server["ok"] is is_ok
     assert message in server["detail"]
     assert "HOLDFAST_DATABASE_POOL_SIZE" in server["remedy"]

@@ -19,21 +19,19 @@ from tests.workflow_support.harness import Harness
 pytestmark = pytest.mark.usefixtures("topology")
 
 
-def test_replayed_events_keep_their_ids_and_verify(
-    set_up: Holdfast, harness: Harness, broker_url: str
-) -> None:
+def test_replayed_events_keep_their_ids_and_verify(cli: Holdfast, harness: Harness, broker_url: str) -> None:
     shop = harness.a_shop()
     start = datetime.now(UTC).isoformat()
-    assert set_up("shop", "add", shop).exit_code == 0
+    assert cli("shop", "add", shop).exit_code == 0
     harness.emitted.clear()
     harness.released_order(shop, splits={"s-1": 700, "s-2": 300})
     replay = ("events", "replay", "--shop", shop, "--since", start)
-    assert set_up(*replay, "--dry-run", "--json").json["published"] == 0
+    assert cli(*replay, "--dry-run", "--json").json["published"] == 0
     assert take_all(broker_url, f"events.{shop}") == []
-    done = set_up(*replay, "--why", "lost their queue", "--json").json
+    done = cli(*replay, "--why", "lost their queue", "--json").json
     assert (done["events"], done["published"]) == (4, 4)
     messages = take_all(broker_url, f"events.{shop}")
-    jwk = next(key for key in set_up("keys", "public", "--json").json["keys"] if key["use"] == "sig")
+    jwk = next(key for key in cli("keys", "public", "--json").json["keys"] if key["use"] == "sig")
     raw = decode_base64url(jwk["x"])
     Ed25519PublicKey.from_public_bytes(raw)
     ids: set[str] = set()
@@ -55,12 +53,12 @@ def test_replayed_events_keep_their_ids_and_verify(
 
 
 def test_replay_fails_with_an_error_if_the_shops_queue_is_missing(
-    set_up: Holdfast, harness: Harness, broker_url: str
+    cli: Holdfast, harness: Harness, broker_url: str
 ) -> None:
     shop = harness.a_shop()
     start = datetime.now(UTC).isoformat()
     harness.send_orders(order_paid(shop, order_data()))
-    ran = set_up("events", "replay", "--shop", shop, "--since", start)
+    ran = cli("events", "replay", "--shop", shop, "--since", start)
     assert ran.exit_code == 1
     assert f"events.{shop} is missing" in ran.err
     with channel(broker_url) as open_channel:

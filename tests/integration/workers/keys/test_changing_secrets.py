@@ -32,12 +32,10 @@ def _public(harness: Harness, use: str) -> list[dict[str, str]]:
         return [key for key in find_own_public_keys(connection)["keys"] if key["use"] == use]
 
 
-def test_request_sealed_to_an_old_key_is_accepted_until_it_expires(
-    set_up: Holdfast, harness: Harness
-) -> None:
+def test_request_sealed_to_an_old_key_is_accepted_until_it_expires(cli: Holdfast, harness: Harness) -> None:
     before = harness.platform(harness.a_shop())
     seller = harness.a_seller(before, available=10_000)
-    rotated = set_up("keys", "rotate", "--use", "enc", "--reason", "yearly", "--by", "ada", "--json")
+    rotated = cli("keys", "rotate", "--use", "enc", "--reason", "yearly", "--by", "ada", "--json")
     assert rotated.exit_code == 0, rotated.err
     old = rotated.json["enc"]["old"][0]
     new = rotated.json["enc"]["kid"]
@@ -58,13 +56,13 @@ def test_request_sealed_to_an_old_key_is_accepted_until_it_expires(
 
 
 def test_queued_request_whose_key_expired_is_refused_without_counting_a_failure(
-    set_up: Holdfast, harness: Harness
+    cli: Holdfast, harness: Harness
 ) -> None:
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     harness.execute("UPDATE sellers SET failed_attempts = 4 WHERE seller_id = :s", s=seller)
     harness.book_withdrawals(platform.withdraws(seller, 10))
-    assert set_up("keys", "rotate", "--use", "enc", "--overlap-hours", "0", "--why", "stolen").exit_code == 0
+    assert cli("keys", "rotate", "--use", "enc", "--overlap-hours", "0", "--why", "stolen").exit_code == 0
     _reload_keys(harness)
     harness.run()
     assert harness.emitted[-1].data["reason"] == "invalid_data"
@@ -74,9 +72,9 @@ def test_queued_request_whose_key_expired_is_refused_without_counting_a_failure(
     assert tuple(row) == (4, None, False)
 
 
-def test_key_list_shows_the_expiry_of_rotated_keys(set_up: Holdfast, harness: Harness) -> None:
-    assert set_up("keys", "rotate", "--why", "yearly").exit_code == 0
-    listed = set_up("keys", "list", "--json").json
+def test_key_list_shows_the_expiry_of_rotated_keys(cli: Holdfast, harness: Harness) -> None:
+    assert cli("keys", "rotate", "--why", "yearly").exit_code == 0
+    listed = cli("keys", "list", "--json").json
     for use in ("enc", "sig"):
         current, *older = [key for key in listed if key["use"] == use]
         assert current["good"] is True
@@ -84,19 +82,19 @@ def test_key_list_shows_the_expiry_of_rotated_keys(set_up: Holdfast, harness: Ha
         assert older
         assert all(key["not_after"] for key in older)
     assert "private" not in str(listed)
-    assert set_up("keys", "list").exit_code == 0
+    assert cli("keys", "list").exit_code == 0
 
 
-def test_rotation_without_overlap_ends_the_old_keys_at_once(set_up: Holdfast, harness: Harness) -> None:
+def test_rotation_without_overlap_ends_the_old_keys_at_once(cli: Holdfast, harness: Harness) -> None:
     stolen = {key["kid"] for use in ("enc", "sig") for key in _public(harness, use)}
-    assert set_up("keys", "rotate", "--overlap-hours", "0", "--why", "stolen").exit_code == 0
+    assert cli("keys", "rotate", "--overlap-hours", "0", "--why", "stolen").exit_code == 0
     left = [key["kid"] for use in ("enc", "sig") for key in _public(harness, use)]
     assert len(left) == 2
     assert not stolen & set(left)
 
 
-def test_events_are_signed_by_both_keys_during_an_overlap(set_up: Holdfast, harness: Harness) -> None:
-    assert set_up("keys", "rotate", "--use", "sig", "--why", "yearly").exit_code == 0
+def test_events_are_signed_by_both_keys_during_an_overlap(cli: Holdfast, harness: Harness) -> None:
+    assert cli("keys", "rotate", "--use", "sig", "--why", "yearly").exit_code == 0
     _reload_keys(harness)
     headers = harness.keys.signer().headers("e-1", b"{}", datetime.now(UTC))
     signatures = headers[SIGNATURE_HEADER].split(" ")
@@ -112,33 +110,31 @@ def test_events_are_signed_by_both_keys_during_an_overlap(set_up: Holdfast, harn
 
 @pytest.mark.typed_names
 def test_reencrypt_moves_all_secrets_to_the_new_encryption_key(
-    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     harness.send_seller_requests(platform.verdict(seller))
     hmac = "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
     shop = platform.shop
-    assert set_up("topology", "apply").exit_code == 0
-    assert set_up("shop", "update", shop, "--require-passkey").exit_code == 0
+    assert cli("topology", "apply").exit_code == 0
+    assert cli("shop", "update", shop, "--require-passkey").exit_code == 0
     harness.send_seller_requests(platform.sets_passkey(seller, Device()))
-    added = set_up("shop", "key", "add", shop, "--scope", "orders", "--hmac-file", "-", stdin=hmac)
+    added = cli("shop", "key", "add", shop, "--scope", "orders", "--hmac-file", "-", stdin=hmac)
     assert added.exit_code == 0, added.err
     webhook = ("shop", "webhook", "set", shop, "--url", "https://shop.invalid/")
-    assert set_up(*webhook).exit_code == 0
-    assert (
-        set_up("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key()).exit_code == 0
-    )
+    assert cli(*webhook).exit_code == 0
+    assert cli("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key()).exit_code == 0
     new_key = base64.b64encode(secrets.token_bytes(32)).decode()
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", new_key)
-    without = set_up("keys", "reencrypt", "--why", "left a backup in a taxi")
+    without = cli("keys", "reencrypt", "--why", "left a backup in a taxi")
     assert without.exit_code == 1
     assert "HOLDFAST_OLD_ENCRYPTION_KEYS" in without.err
     monkeypatch.setenv("HOLDFAST_OLD_ENCRYPTION_KEYS", ENCRYPTION_KEY)
-    first = set_up("keys", "reencrypt", "--why", "left a backup in a taxi", "--json")
+    first = cli("keys", "reencrypt", "--why", "left a backup in a taxi", "--json")
     assert first.exit_code == 0, first.err
     assert all(count >= 1 for count in first.json["moved"].values())
-    again = set_up("keys", "reencrypt", "--why", "left a backup in a taxi", "--json")
+    again = cli("keys", "reencrypt", "--why", "left a backup in a taxi", "--json")
     assert set(again.json["moved"].values()) == {0}
     # The old key is taken away: everything opens with the new one alone, and only with that.
     monkeypatch.delenv("HOLDFAST_OLD_ENCRYPTION_KEYS")
@@ -153,4 +149,4 @@ def test_reencrypt_moves_all_secrets_to_the_new_encryption_key(
     # Back, for whatever test comes next in this database.
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
     monkeypatch.setenv("HOLDFAST_OLD_ENCRYPTION_KEYS", new_key)
-    assert set_up("keys", "reencrypt", "--why", "the test is over").exit_code == 0
+    assert cli("keys", "reencrypt", "--why", "the test is over").exit_code == 0

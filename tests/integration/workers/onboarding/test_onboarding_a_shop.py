@@ -7,31 +7,31 @@ import pytest
 from tests.integration.command_support.command_runs import a_public_key
 
 
-def test_a_shop_is_registered_at_once_with_its_key_and_webhook(set_up, tmp_path):
+def test_a_shop_is_registered_at_once_with_its_key_and_webhook(cli, tmp_path):
     out = tmp_path / "birch.json"
     url = "https://shop.invalid/webhooks"
     options = ("--reference-prefix", "BIRCH", "--ed25519", a_public_key(), "--webhook-url", url)
-    assert set_up("topology", "apply").exit_code == 0
-    ran = set_up("shop", "onboard", "birch", *options, "--out", str(out))
+    assert cli("topology", "apply").exit_code == 0
+    ran = cli("shop", "onboard", "birch", *options, "--out", str(out))
     assert ran.exit_code == 0, ran.err
-    assert [key["is_bearer"] for key in set_up("shop", "key", "list", "birch", "--json").json] == [True]
-    assert url in set_up("shop", "webhook", "show", "birch").out
+    assert [key["is_bearer"] for key in cli("shop", "key", "list", "birch", "--json").json] == [True]
+    assert url in cli("shop", "webhook", "show", "birch").out
     assert json.loads(out.read_text())["webhook_secret"].startswith("whsec_")
     assert "--period-starts funding" in ran.err
 
 
 @pytest.fixture
-def cli(set_up, tmp_path, monkeypatch):
+def local_cli(cli, tmp_path, monkeypatch):
     """The command line in a shell that has sourced a local installation's variables."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SHOP_BROKER_URL", "amqp://shops:secret@unused.invalid/")
     monkeypatch.setenv("HOLDFAST_SELLERS_PUBLIC_KEY", a_public_key())
-    assert set_up("topology", "apply").exit_code == 0
-    return set_up
+    assert cli("topology", "apply").exit_code == 0
+    return cli
 
 
-def test_local_shop_is_created_with_defaults_and_keeps_its_queue(cli, tmp_path):
-    ran = cli("shop", "create", "cedar-of-lebanon")
+def test_local_shop_is_created_with_defaults_and_keeps_its_queue(local_cli, tmp_path):
+    ran = local_cli("shop", "create", "cedar-of-lebanon")
     file = tmp_path / "cedar-of-lebanon.holdfast.json"
     assert ran.exit_code == 0, ran.err
     assert "warning" not in ran.err, ran.err
@@ -40,51 +40,55 @@ def test_local_shop_is_created_with_defaults_and_keeps_its_queue(cli, tmp_path):
     content = json.loads(file.read_text())
     assert (content["reference_prefix"], file.stat().st_mode & 0o777) == ("CEDAROFL", 0o600)
     for name, is_bearer in (("api_key", True), ("signing_key", False)):
-        found = cli("shop", "key", "list", content["shop"], "--matching", "-", "--json", stdin=content[name])
+        found = local_cli(
+            "shop", "key", "list", content["shop"], "--matching", "-", "--json", stdin=content[name]
+        )
         assert [key["is_bearer"] for key in found.json] == [is_bearer]
         assert content[name] not in ran.out + ran.err
-    assert "is already registered" in cli("shop", "create", content["shop"]).err
+    assert "is already registered" in local_cli("shop", "create", content["shop"]).err
     assert json.loads(file.read_text()) == content
-    assert "no more answers" in cli("shop", "webhook", "set", content["shop"], "--discard").err
+    assert "no more answers" in local_cli("shop", "webhook", "set", content["shop"], "--discard").err
 
 
-def test_options_override_the_recommended_terms_and_an_update_keeps_them(cli, tmp_path):
+def test_options_override_the_recommended_terms_and_an_update_keeps_them(local_cli, tmp_path):
     options = ("--http", "--no-accept-overpayments", "--unpaid-days", "0", "--scheduled-payouts")
-    ran = cli("shop", "create", "fir", *options, "--json")
+    ran = local_cli("shop", "create", "fir", *options, "--json")
     assert ran.json["webhook"]["discard"] is True
     assert "warning" not in ran.err
     assert "broker_url" not in json.loads((tmp_path / "fir.holdfast.json").read_text())
-    terms = cli("shop", "update", "fir", "--fee-bps", "30", "--json").json
+    terms = local_cli("shop", "update", "fir", "--fee-bps", "30", "--json").json
     assert (terms["fee_bps"], terms["period_starts"]) == (30, "funding")
     assert not terms.get("accept_overpayments")
     assert not terms.get("unpaid_days")
 
 
-def test_a_new_shop_can_require_passkeys(cli, harness):
-    ran = cli("shop", "create", "rowan", "--require-passkey")
+def test_a_new_shop_can_require_passkeys(local_cli, harness):
+    ran = local_cli("shop", "create", "rowan", "--require-passkey")
     other = harness.a_shop()
     assert "only with a passkey" in ran.out, ran.err
     assert "warning" not in ran.err, ran.err
-    listed = {row["shop"]: row for row in cli("shop", "list", "--json").json}
+    listed = {row["shop"]: row for row in local_cli("shop", "list", "--json").json}
     assert listed["rowan"]["require_passkey"] is True
     assert "require_passkey" not in listed[other]
 
 
-def test_a_refused_shop_leaves_nothing_behind(cli, harness, tmp_path, monkeypatch):
+def test_a_refused_shop_leaves_nothing_behind(local_cli, harness, tmp_path, monkeypatch):
     harness.a_shop(prefix="OAK")
-    shops = cli("shop", "list", "--json").json
-    assert "is not registered" in cli("shop", "update", "pine", "--fee-bps", "30").err
+    shops = local_cli("shop", "list", "--json").json
+    assert "is not registered" in local_cli("shop", "update", "pine", "--fee-bps", "30").err
     for shop in ("oakland", "rf12"):
-        assert "give --reference-prefix" in cli("shop", "create", shop).err
+        assert "give --reference-prefix" in local_cli("shop", "create", shop).err
     monkeypatch.delenv("SHOP_BROKER_URL")
-    assert "--broker-url or --http" in cli("shop", "create", "pine").err
+    assert "--broker-url or --http" in local_cli("shop", "create", "pine").err
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
-    assert "--ed25519" in cli("shop", "create", "pine", "--http").err
-    assert cli("shop", "list", "--json").json == shops
+    assert "--ed25519" in local_cli("shop", "create", "pine", "--http").err
+    assert local_cli("shop", "list", "--json").json == shops
     assert list(tmp_path.glob("*.json")) == []
 
 
-def test_add_warns_only_when_the_period_starts_at_payment_by_default(cli):
-    assert "no time to object" in cli("shop", "add", "yew", "--reference-prefix", "YEW").err
-    assert cli("shop", "add", "yew", "--fee-bps", "30").err == ""
-    assert cli("shop", "add", "elm", "--reference-prefix", "ELM", "--period-starts", "payment").err == ""
+def test_add_warns_only_when_the_period_starts_at_payment_by_default(local_cli):
+    assert "no time to object" in local_cli("shop", "add", "yew", "--reference-prefix", "YEW").err
+    assert local_cli("shop", "add", "yew", "--fee-bps", "30").err == ""
+    assert (
+        local_cli("shop", "add", "elm", "--reference-prefix", "ELM", "--period-starts", "payment").err == ""
+    )

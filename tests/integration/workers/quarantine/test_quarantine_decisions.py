@@ -25,29 +25,29 @@ def actions(engine: Engine, why: str) -> list[tuple[str, str, str]]:
         return [tuple(row) for row in found]
 
 
-def test_quarantined_message_is_listed_and_shown_unchanged(set_up: Holdfast, engine: Engine) -> None:
+def test_quarantined_message_is_listed_and_shown_unchanged(cli: Holdfast, engine: Engine) -> None:
     text_message = a_message()
     raw_message = a_message(body=b"\xff\x00")
     record(engine, text_message, text_message, raw_message)
-    [listed] = set_up("quarantine", "list", "--reason", text_message.reason, "--json").json
+    [listed] = cli("quarantine", "list", "--reason", text_message.reason, "--json").json
     assert (listed["kind"], listed["times_seen"], listed["state"]) == ("quarantine", 2, "open")
-    shown = set_up("quarantine", "show", listed["id"], "--json").json
+    shown = cli("quarantine", "show", listed["id"], "--json").json
     assert shown["body"] == text_message.body.decode()
     assert shown["headers"] == HEADERS
     [raw] = rows(engine, raw_message.reason)
-    assert set_up("quarantine", "show", str(raw.record_id), "--json").json["body_base64"] == "/wA="
-    assert set_up("quarantine", "show", str(raw.record_id)).exit_code == 0
+    assert cli("quarantine", "show", str(raw.record_id), "--json").json["body_base64"] == "/wA="
+    assert cli("quarantine", "show", str(raw.record_id)).exit_code == 0
 
 
 def test_replayed_message_reaches_its_original_queue_and_is_closed(
-    set_up: Holdfast, engine: Engine, broker_url: str
+    cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     message = a_message()
     why = fresh("why")
     record(engine, message)
     [row] = rows(engine, message.reason)
     take_all(broker_url, "payment.intake")
-    ran = set_up("quarantine", "replay", str(row.record_id), "--why", why, "--operator", "bo", "--json")
+    ran = cli("quarantine", "replay", str(row.record_id), "--why", why, "--operator", "bo", "--json")
     assert ran.json == {"replayed": 1, "left_open": 0, "problems": []}
     [(method, properties, body)] = take_all(broker_url, "payment.intake")
     assert (method.exchange, method.routing_key, body) == ("holdfast.inbound", "order.paid", message.body)
@@ -59,16 +59,16 @@ def test_replayed_message_reaches_its_original_queue_and_is_closed(
     assert actions(engine, why) == [("bo", "message_replayed", str(row.record_id))]
 
 
-def test_a_replayed_message_that_fails_again_is_open_again(set_up: Holdfast, engine: Engine) -> None:
+def test_a_replayed_message_that_fails_again_is_open_again(cli: Holdfast, engine: Engine) -> None:
     message = a_message()
     record(engine, message)
-    assert set_up("quarantine", "replay", "--reason", message.reason, "--why", "x").exit_code == 0
+    assert cli("quarantine", "replay", "--reason", message.reason, "--why", "x").exit_code == 0
     record(engine, message)
     [row] = rows(engine, message.reason)
     assert (row.state, row.times_seen) == ("open", 2)
 
 
-def test_a_dead_letter_goes_back_to_its_work_queue(set_up: Holdfast, engine: Engine, broker_url: str) -> None:
+def test_a_dead_letter_goes_back_to_its_work_queue(cli: Holdfast, engine: Engine, broker_url: str) -> None:
     message = a_message(
         kind="dead_letter",
         queue="escrow.hold",
@@ -79,54 +79,54 @@ def test_a_dead_letter_goes_back_to_its_work_queue(set_up: Holdfast, engine: Eng
     )
     record(engine, message)
     take_all(broker_url, "escrow.hold")
-    assert set_up("quarantine", "replay", "--reason", message.reason, "--why", "x").exit_code == 0
+    assert cli("quarantine", "replay", "--reason", message.reason, "--why", "x").exit_code == 0
     [(_, properties, body)] = take_all(broker_url, "escrow.hold")
     assert (properties.type, body) == ("hold_funds", message.body)
     assert "holdfast-attempt" not in properties.headers
 
 
 def test_bulk_replay_by_reason_covers_more_than_one_page(
-    set_up: Holdfast, engine: Engine, broker_url: str
+    cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     reason = fresh("reason")
     why = fresh("why")
     record(engine, *(a_message(reason=reason) for _ in range(150)))
     take_all(broker_url, "payment.intake")
-    dry = set_up("quarantine", "replay", "--reason", reason, "--why", why, "--dry-run", "--json")
+    dry = cli("quarantine", "replay", "--reason", reason, "--why", why, "--dry-run", "--json")
     assert len(dry.json) == 150
     assert {row.state for row in rows(engine, reason)} == {"open"}
     assert take_all(broker_url, "payment.intake") == []
     assert actions(engine, why) == []
-    assert set_up("quarantine", "replay", "--reason", reason, "--why", why, "--json").json["replayed"] == 150
+    assert cli("quarantine", "replay", "--reason", reason, "--why", why, "--json").json["replayed"] == 150
     assert len(take_all(broker_url, "payment.intake")) == 150
     assert {row.state for row in rows(engine, reason)} == {"replayed"}
     assert len(actions(engine, why)) == 150
-    nothing = set_up("quarantine", "replay", "--reason", reason, "--why", why, "--json")
+    nothing = cli("quarantine", "replay", "--reason", reason, "--why", why, "--json")
     assert nothing.json["replayed"] == 0
 
 
-def test_discarded_message_stays_discarded_when_it_arrives_again(set_up: Holdfast, engine: Engine) -> None:
+def test_discarded_message_stays_discarded_when_it_arrives_again(cli: Holdfast, engine: Engine) -> None:
     message = a_message()
     why = fresh("why")
     record(engine, message)
     [row] = rows(engine, message.reason)
     discard = ("quarantine", "discard", str(row.record_id), "--why", why)
-    assert set_up(*discard).exit_code == 0
+    assert cli(*discard).exit_code == 0
     record(engine, message)
     [after] = rows(engine, message.reason)
     assert (after.state, after.times_seen) == ("discarded", 2)
-    again = set_up(*discard)
+    again = cli(*discard)
     assert again.exit_code == 1
     assert "discarded, not open" in again.err
     assert actions(engine, why) == [("ada", "message_discarded", str(row.record_id))]
 
 
-def test_one_wrong_id_among_several_changes_nothing(set_up: Holdfast, engine: Engine) -> None:
+def test_one_wrong_id_among_several_changes_nothing(cli: Holdfast, engine: Engine) -> None:
     message = a_message()
     record(engine, message)
     [row] = rows(engine, message.reason)
     wrong = "00000000-0000-0000-0000-000000000009"
-    ran = set_up("quarantine", "discard", str(row.record_id), wrong, "--why", "x")
+    ran = cli("quarantine", "discard", str(row.record_id), wrong, "--why", "x")
     assert ran.exit_code == 1
     assert ran.err.count("\n") == 1
     assert wrong in ran.err
@@ -134,7 +134,7 @@ def test_one_wrong_id_among_several_changes_nothing(set_up: Holdfast, engine: En
 
 
 def test_message_that_the_broker_refuses_stays_open(
-    set_up: Holdfast,
+    cli: Holdfast,
     engine: Engine,
     make_vhost: Callable[[], str],
     monkeypatch: pytest.MonkeyPatch,
@@ -145,7 +145,7 @@ def test_message_that_the_broker_refuses_stays_open(
     record(engine, message)
     monkeypatch.setenv("HOLDFAST_BROKER_URL", make_vhost())
     monkeypatch.setenv("HOLDFAST_PUBLISH_TIMEOUT_SECONDS", "2")
-    refused = set_up("quarantine", "replay", "--reason", message.reason, "--why", why)
+    refused = cli("quarantine", "replay", "--reason", message.reason, "--why", why)
     assert refused.exit_code == 1
     assert "run `holdfast topology apply`" in refused.err
     assert [row.state for row in rows(engine, message.reason)] == ["open"]
@@ -153,14 +153,14 @@ def test_message_that_the_broker_refuses_stays_open(
 
 
 def test_unreplayable_message_does_not_block_the_others(
-    set_up: Holdfast, engine: Engine, broker_url: str
+    cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     reason = fresh("reason")
     refused_event = a_message(reason=reason, queue="", exchange="holdfast.inbound", headers={})
     unencodable = a_message(reason=reason, content_type="x" * 300)
     record(engine, a_message(reason=reason), refused_event, unencodable)
     take_all(broker_url, "payment.intake")
-    ran = set_up("quarantine", "replay", "--reason", reason, "--why", "x", "--json")
+    ran = cli("quarantine", "replay", "--reason", reason, "--why", "x", "--json")
     assert ran.exit_code == 1
     assert (ran.json["replayed"], ran.json["left_open"]) == (1, 2)
     assert ran.err.count("\n") == 1
@@ -168,14 +168,14 @@ def test_unreplayable_message_does_not_block_the_others(
 
 
 def test_hostile_details_cannot_inject_lines_or_escapes_into_the_output(
-    set_up: Holdfast, engine: Engine
+    cli: Holdfast, engine: Engine
 ) -> None:
     message = a_message(detail="first\n\x1b[2Jsecond", headers={"webhook-id": "[bold]x\r\nforged"})
     record(engine, message)
     [row] = rows(engine, message.reason)
     for ran in (
-        set_up("quarantine", "list", "--reason", message.reason),
-        set_up("quarantine", "show", str(row.record_id)),
+        cli("quarantine", "list", "--reason", message.reason),
+        cli("quarantine", "show", str(row.record_id)),
     ):
         assert "\x1b" not in ran.out
         assert "\nforged" not in ran.out

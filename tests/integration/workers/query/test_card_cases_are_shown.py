@@ -35,7 +35,7 @@ def overdue(shop):
     return len(listed)
 
 
-def test_freeze_without_a_settlement_line_is_overdue_until_remedied(set_up, shop):
+def test_freeze_without_a_settlement_line_is_overdue_until_remedied(cli, shop):
     reported, won, by_shop, by_operators = orders = [shop.order(splits=CART) for _ in range(4)]
     shop.settle(*(line("payment", order) for order in orders))
     for order in orders:
@@ -46,9 +46,9 @@ def test_freeze_without_a_settlement_line_is_overdue_until_remedied(set_up, shop
     age(shop, 2)
     assert overdue(shop) == 4
     listed = ("dispute", "list", "--shop", shop.id)
-    assert set_up(*listed).out.count("awaits its line") == 4
-    assert set_up("provider", "overcharges", "--shop", shop.id, "--json").json == []
-    freezes = {row["order"]: row["dispute"] for row in set_up(*listed, "--json").json}
+    assert cli(*listed).out.count("awaits its line") == 4
+    assert cli("provider", "overcharges", "--shop", shop.id, "--json").json == []
+    freezes = {row["order"]: row["dispute"] for row in cli(*listed, "--json").json}
 
     shop.settle(line("chargeback", reported, -6_000))
     shop.notify(won, "dp_1", "dispute won", 6_000, minute=1)
@@ -56,11 +56,11 @@ def test_freeze_without_a_settlement_line_is_overdue_until_remedied(set_up, shop
     shop.harness.send_buyer_requests(an_event(f"/shops/{shop.id}", "dispute.resolved", resolved))
     assert overdue(shop) == 1
     resolve = ("dispute", "resolve", shop.id, freezes[by_operators["order_id"]], *BY_TWO)
-    assert "until it is overdue" in set_up(*resolve).err
+    assert "until it is overdue" in cli(*resolve).err
     age(shop, 16)
-    assert set_up(*resolve).exit_code == 0
+    assert cli(*resolve).exit_code == 0
     assert overdue(shop) == 0
-    trace = set_up("trace", "--shop", shop.id, "--order", by_shop["order_id"]).out
+    trace = cli("trace", "--shop", shop.id, "--order", by_shop["order_id"]).out
     assert "resolved by the shop or operators" in trace
 
     shop.release(*orders)
@@ -71,7 +71,7 @@ def test_freeze_without_a_settlement_line_is_overdue_until_remedied(set_up, shop
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(set_up, shop):
+def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(cli, shop):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.notify(order, "dp_1", "dispute lost", 6_000, shares=A)
@@ -80,8 +80,8 @@ def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(set_up,
     def explanations():
         with shop.harness.engine.connect() as connection:
             [task] = find_cases(connection, TaskKind.CARD_REFUNDS, Overdue(0, 0), None).items
-        listed = set_up("dispute", "list", "--shop", shop.id).out
-        trace = set_up("trace", "--shop", shop.id, "--case", "dp_1").out
+        listed = cli("dispute", "list", "--shop", shop.id).out
+        trace = cli("trace", "--shop", shop.id, "--case", "dp_1").out
         return task.detail, listed, trace
 
     missing = "no line is booked", "awaits its line", "has no booked line"
@@ -94,20 +94,20 @@ def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(set_up,
     assert overdue(shop) == 0
 
 
-def test_trace_and_lists_show_a_freeze_before_the_settlement_arrives(set_up, shop):
+def test_trace_and_lists_show_a_freeze_before_the_settlement_arrives(cli, shop):
     order = shop.order(splits=CART)
     shop.notify(order, "re_1", "refund refunded", 6_000, shares=A)
     trace = ("trace", "--shop", shop.id, "--order", order["order_id"])
-    frozen, waits = set_up(*trace).out.splitlines()[-2:]
+    frozen, waits = cli(*trace).out.splitlines()[-2:]
     assert "is frozen because card refund re_1 has no booked line" in frozen
     assert waits.endswith("it also waits: the card provider's settlement has not arrived")
-    assert set_up(*trace, "--json").json["why"] == "no_credit"
-    assert "frozen, no_credit" in set_up("order", "list", "--shop", shop.id).out
+    assert cli(*trace, "--json").json["why"] == "no_credit"
+    assert "frozen, no_credit" in cli("order", "list", "--shop", shop.id).out
 
 
-def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
+def test_trace_follows_a_case_from_before_its_order_to_its_line(cli, shop):
     def trace(id_, *more):
-        return set_up("trace", "--shop", shop.id, "--case", id_, *more)
+        return cli("trace", "--shop", shop.id, "--case", id_, *more)
 
     order = shop.order_data(splits=CART)
     assert "has sent no notice" in trace("re_1").err

@@ -28,7 +28,7 @@ from tests.workflow_support.harness import Harness
 pytestmark = pytest.mark.usefixtures("topology")
 
 
-def test_balances_are_correct_after_a_payout_and_a_rollup(set_up: Holdfast, harness: Harness) -> None:
+def test_balances_are_correct_after_a_payout_and_a_rollup(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=100)
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=10_000)
@@ -36,10 +36,10 @@ def test_balances_are_correct_after_a_payout_and_a_rollup(set_up: Holdfast, harn
     harness.seller_withdraws(platform.withdraws(seller, 4_000))
     expected = {"held": 500, "available": 5_900, "in_payout": 0, "paid_out": 4_000}
     arguments = ("balances", "--shop", shop, "--seller", seller, "--json")
-    assert set_up(*arguments).json == {"shop": shop, "seller": seller, "balances": {"CNY": expected}}
+    assert cli(*arguments).json == {"shop": shop, "seller": seller, "balances": {"CNY": expected}}
     with harness.engine.begin() as connection:
         roll_up_postings(connection)
-    everyone = {entry["seller"]: entry for entry in set_up("balances", "--shop", shop, "--json").json}
+    everyone = {entry["seller"]: entry for entry in cli("balances", "--shop", shop, "--json").json}
     assert everyone == {
         seller: {"shop": shop, "seller": seller, "balances": {"CNY": expected}},
         "s-other": {
@@ -48,21 +48,21 @@ def test_balances_are_correct_after_a_payout_and_a_rollup(set_up: Holdfast, harn
             "balances": {"CNY": {"held": 250, "available": 0, "in_payout": 0, "paid_out": 0}},
         },
     }
-    assert "59.00 CNY" in set_up("balances", "--shop", shop).out
+    assert "59.00 CNY" in cli("balances", "--shop", shop).out
 
 
-def test_enrolled_seller_without_earnings_has_empty_balances(set_up: Holdfast, harness: Harness) -> None:
+def test_enrolled_seller_without_earnings_has_empty_balances(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop))
-    ran = set_up("balances", "--shop", shop, "--seller", seller, "--json")
+    ran = cli("balances", "--shop", shop, "--seller", seller, "--json")
     assert (ran.exit_code, ran.json) == (0, {"shop": shop, "seller": seller, "balances": {}})
 
 
-def test_trace_shows_the_order_lifecycle_in_order(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_shows_the_order_lifecycle_in_order(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = harness.released_order(shop, splits={"s-1": 700, "s-2": 300})
     harness.send_orders(order_paid(shop, order | {"buyer_id": "somebody else"}))
-    ran = set_up("trace", "--shop", shop, "--order", order["order_id"], "--json")
+    ran = cli("trace", "--shop", shop, "--order", order["order_id"], "--json")
     assert ran.exit_code == 0
     assert ran.json["payments"][0]["state"] == "received"
     assert {hold["state"] for hold in ran.json["holds"]} == {"released"}
@@ -87,12 +87,12 @@ def test_trace_shows_the_order_lifecycle_in_order(set_up: Holdfast, harness: Har
     assert "why" not in ran.json
     times = [line["at"] for line in ran.json["timeline"]]
     assert times == sorted(times)
-    shown = set_up("trace", "--shop", shop, "--order", order["order_id"]).out
+    shown = cli("trace", "--shop", shop, "--order", order["order_id"]).out
     assert "released to s-1" in shown
     assert "7.00 CNY" in shown
 
 
-def test_trace_shows_disputes_refunds_and_mismatched_credits(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_shows_disputes_refunds_and_mismatched_credits(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 700})
     dispute = fresh("d")
@@ -100,7 +100,7 @@ def test_trace_shows_disputes_refunds_and_mismatched_credits(set_up: Holdfast, h
     harness.send_bank_events(bank_credited(credit_data(order, amount=699)), bank_credited(credit_data(order)))
     harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=dispute))
     harness.send_buyer_requests(dispute_resolved(shop, dispute, {"s-1": 200}))
-    traced = set_up("trace", "--shop", shop, "--order", order["order_id"], "--json").json
+    traced = cli("trace", "--shop", shop, "--order", order["order_id"], "--json").json
     fits = {credit["amount_minor"]: credit["payment_id"] is not None for credit in traced["bank_credits"]}
     assert fits == {699: False, 700: True}
     assert traced["disputes"][0]["state"] == "resolved"
@@ -111,19 +111,19 @@ def test_trace_shows_disputes_refunds_and_mismatched_credits(set_up: Holdfast, h
     assert "refund_reserved" in {entry["kind"] for entry in traced["entries"]}
 
 
-def test_trace_shows_why_an_order_is_still_held(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_shows_why_an_order_is_still_held(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 700})
 
     def why() -> tuple[str, str, str]:
-        traced = set_up("trace", "--shop", shop, "--order", order["order_id"], "--json").json
+        traced = cli("trace", "--shop", shop, "--order", order["order_id"], "--json").json
         return traced["state"], traced["why"], traced["holds"][0]["why"]
 
     harness.send_orders(order_paid(shop, order))
     assert why() == ("held", "no_credit", "no_credit")
     harness.send_bank_events(bank_credited(credit_data(order, amount=699)))
     assert why() == ("held", "other_amount", "other_amount")
-    shown = set_up("trace", "--shop", shop, "--order", order["order_id"]).out
+    shown = cli("trace", "--shop", shop, "--order", order["order_id"]).out
     assert "it waits: a credit arrived with a different amount" in shown
     credit = credit_data(order)
     harness.send_bank_events(bank_credited(credit))
@@ -134,22 +134,22 @@ def test_trace_shows_why_an_order_is_still_held(set_up: Holdfast, harness: Harne
     assert why()[1] == "charged_back"
 
 
-def test_trace_of_a_rejected_order_shows_its_rejection(set_up: Holdfast, harness: Harness) -> None:
+def test_trace_of_a_rejected_order_shows_its_rejection(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data(protection_days=2)
     harness.send_orders(order_paid(shop, order))
-    traced = set_up("trace", "--shop", shop, "--order", order["order_id"], "--json").json
+    traced = cli("trace", "--shop", shop, "--order", order["order_id"], "--json").json
     assert traced["payments"] == []
     assert [event["data"]["reason"] for event in traced["events"]] == ["invalid_data"]
 
 
-def test_a_trace_of_a_withdrawal_shows_no_secret(set_up: Holdfast, harness: Harness) -> None:
+def test_a_trace_of_a_withdrawal_shows_no_secret(cli: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=1_000)
     for id_, password in (("w-right", {}), ("w-wrong", {"password": WRONG_PASSWORD})):
         harness.seller_withdraws(platform.withdraws(seller, 600, withdrawal_id=id_, **password))
-    right = set_up("trace", "--shop", shop, "--withdrawal", "w-right", "--json")
+    right = cli("trace", "--shop", shop, "--withdrawal", "w-right", "--json")
     assert right.json["transfers"][0]["state"] == "settled"
     assert {event["type"] for event in right.json["events"]} == {
         "withdrawal.accepted",
@@ -159,18 +159,18 @@ def test_a_trace_of_a_withdrawal_shows_no_secret(set_up: Holdfast, harness: Harn
     assert right.json["withdrawals"][0]["destination"].endswith("3000")
     assert "DE89370400440532013000" not in right.out
     assert "sealed" not in right.out
-    wrong = set_up("trace", "--shop", shop, "--withdrawal", "w-wrong", "--json").json
+    wrong = cli("trace", "--shop", shop, "--withdrawal", "w-wrong", "--json").json
     assert wrong["withdrawals"][0]["reason"] == "wrong_password"
     assert wrong["entries"] == []
 
 
-def test_json_output_is_one_valid_document(set_up: Holdfast) -> None:
+def test_json_output_is_one_valid_document(cli: Holdfast) -> None:
     for arguments in (("shop", "list"), ("audit",), ("keys", "public"), ("quarantine", "list")):
-        json.loads(set_up(*arguments, "--json").out)
+        json.loads(cli(*arguments, "--json").out)
 
 
 def test_trace_finds_an_order_by_bank_entry_and_withdrawal_by_transfer(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
     harness = make_harness(bank)
@@ -185,10 +185,10 @@ def test_trace_finds_an_order_by_bank_entry_and_withdrawal_by_transfer(
     closed = statement_data(emitted["account"], day, 0, 10_000) | {"statement_id": emitted["statement_id"]}
     harness.send_bank_events(statement_closed(closed))
     credit = ("trace", "--bank-line", "sim", str(line["statement_line"]))
-    found = set_up(*credit, "--json").json
+    found = cli(*credit, "--json").json
     assert found["about"] == [{"shop": platform.shop, "order": order["order_id"]}]
     assert [statement["statement_id"] for statement in found["statements"]] == [emitted["statement_id"]]
-    assert f"--order {order['order_id']}" in set_up(*credit).out
+    assert f"--order {order['order_id']}" in cli(*credit).out
 
     withdrawal = platform.withdraws(harness.a_seller(platform, available=5_000), 5_000)
     harness.seller_withdraws(withdrawal)
@@ -209,19 +209,19 @@ def test_trace_finds_an_order_by_bank_entry_and_withdrawal_by_transfer(
     )
     about = {"shop": platform.shop, "withdrawal": withdrawal.data.withdrawal_id}
     for asked in (("--transfer", paid), ("--bank-line", "sim", str(debit["statement_line"]))):
-        found = set_up("trace", *asked, "--json").json
+        found = cli("trace", *asked, "--json").json
         assert (found["about"], found["instruction"]["state"]) == ([about], "settled")
         assert [row["line"] for row in found["lines"]] == [debit["statement_line"]]
         assert [row["file"] for row in found["files"]] == ["HF1"]
     ours = ("--shop", platform.shop)
-    traced = set_up("trace", *ours, "--withdrawal", about["withdrawal"], "--json").json
+    traced = cli("trace", *ours, "--withdrawal", about["withdrawal"], "--json").json
     assert [row["file"] for row in traced["bank_files"]] == ["HF1"]
-    of_refund = set_up("trace", "--transfer", refunded, "--json").json
+    of_refund = cli("trace", "--transfer", refunded, "--json").json
     assert of_refund["about"][0]["order"] == order["order_id"]
-    assert set_up("trace", "--transfer", "nobody's").exit_code == 1
-    assert set_up("trace", "--transfer", paid, *ours).exit_code == 2
+    assert cli("trace", "--transfer", "nobody's").exit_code == 1
+    assert cli("trace", "--transfer", paid, *ours).exit_code == 2
     credited, paid_out = (f"sim/{entry['statement_line']}" for entry in (line, debit))
-    named = _lines_in_statement(set_up, platform.shop)
+    named = _lines_in_statement(cli, platform.shop)
     assert (named["payment_funded", credited], named["payout_settled", paid_out]) == (10_000, 5_000)
 
 

@@ -65,7 +65,7 @@ def platform(harness: Harness) -> SellersPlatform:
 
 
 def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
-    set_up: Holdfast,
+    cli: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     lose_data: Callable[..., UUID],
     listing: NoBank,
@@ -78,13 +78,13 @@ def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
     [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
     assert emitted.type == "withdrawal.accepted", "withdrawals are still judged"
     for command in (("payouts", "pause", *WHY), ("payouts", "resume", *WHY)):
-        assert set_up(*command).exit_code == 0
+        assert cli(*command).exit_code == 0
     harness.relay()
     assert (
         sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)["resting_transfers"] == 0
     )
     assert bank.submitted == []
-    ran = set_up("recover", "resume", *WHY, *TWO)
+    ran = cli("recover", "resume", *WHY, *TWO)
     assert "1 payouts and refunds go to the bank now" in ran.out
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
@@ -92,44 +92,44 @@ def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
 
 
 def test_doctor_audit_and_recovery_report_show_the_lost_period(
-    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
 ) -> None:
     lose_data()
     with harness.engine.connect() as connection:
         loss = find_open_loss(connection)
     assert loss is not None
-    [memory] = [check for check in set_up("doctor", "--json").json["checks"] if check["name"] == "memory"]
+    [memory] = [check for check in cli("doctor", "--json").json["checks"] if check["name"] == "memory"]
     assert not memory["ok"]
     assert str(loss) in memory["detail"]
-    assert str(loss) in set_up("recover", "report").out
-    ran = set_up("audit")
+    assert str(loss) in cli("recover", "report").out
+    ran = cli("audit")
     assert ran.exit_code == 1
     assert f"nothing_is_forgotten: from {loss.since:%Y-%m-%d}" in ran.out
 
 
-def test_payout_status_lists_each_global_stop_until_it_ends(set_up, harness, lose_data, listing):
+def test_payout_status_lists_each_global_stop_until_it_ends(cli, harness, lose_data, listing):
     def stops():
-        return [(row["shop"], row["stop"]) for row in set_up("payouts", "status", "--json").json]
+        return [(row["shop"], row["stop"]) for row in cli("payouts", "status", "--json").json]
 
     lose_data()
-    assert "the database has lost data" in set_up("payouts", "status").out
-    checks = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
+    assert "the database has lost data" in cli("payouts", "status").out
+    checks = {check["name"]: check for check in cli("doctor", "--json").json["checks"]}
     assert checks["payouts"]["detail"] == "stopped: the database has lost data"
     assert "recover report" in checks["memory"]["remedy"]
-    assert "still stopped, because the database has lost data" in set_up("payouts", "resume", *WHY).out
-    set_up("payouts", "pause", *WHY, "--operator", "ada")
+    assert "still stopped, because the database has lost data" in cli("payouts", "resume", *WHY).out
+    cli("payouts", "pause", *WHY, "--operator", "ada")
     assert stops() == [(None, "paused"), (None, "data_loss")]
-    assert "still stopped, because ada paused them" in set_up("recover", "resume", *WHY, *TWO).out
-    assert "still stopped" not in set_up("payouts", "resume", *WHY).out
+    assert "still stopped, because ada paused them" in cli("recover", "resume", *WHY, *TWO).out
+    assert "still stopped" not in cli("payouts", "resume", *WHY).out
     assert stops() == []
 
     harness.execute("UPDATE high_water_marks SET server_started_at = server_started_at - interval '1 hour'")
     assert stops() == [(None, "data_loss")]
-    assert "no relay has checked" in set_up("payouts", "status").out
+    assert "no relay has checked" in cli("payouts", "status").out
 
 
 def test_report_shows_each_senders_last_message_before_the_data_loss(
-    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
 ) -> None:
     shop = harness.a_shop()
     harness.send_orders(order_paid(shop, order_data()))
@@ -139,30 +139,30 @@ def test_report_shows_each_senders_last_message_before_the_data_loss(
     harness.execute(
         "UPDATE forgotten SET forgotten_from = :since WHERE forgotten_id = :id", since=since, id=id_
     )
-    emitted = set_up("recover", "report", "--json").json
+    emitted = cli("recover", "report", "--json").json
     assert datetime.fromisoformat(emitted["last_heard"][f"/shops/{shop}"]) <= since
     assert datetime.fromisoformat(emitted["forgotten"][0]["since"]) == since
 
 
 @pytest.mark.parametrize("known", [True, False])
 def test_lost_operator_actions_are_reported_and_resuming_needs_an_approver(
-    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank, *, known: bool
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank, *, known: bool
 ) -> None:
     """For example, a key that was revoked just before the loss is valid again."""
     revoked = ListedAction(datetime.now(UTC), "ben", "shop_key_revoked", "acme/01a2")
     id_ = lose_data((revoked, revoked) if known else None)
     with harness.engine.begin() as connection:
         mark_replayed(connection, id_, by="holdfast")
-    output = set_up("recover", "report").out
+    output = cli("recover", "report").out
     assert ("shop_key_revoked" in output and "acme/01a2" in output) is known
     assert ("operator actions in that period are unknown" in output) is not known
-    emitted = set_up("recover", "report", "--json").json["forgotten"][0]["actions"]
+    emitted = cli("recover", "report", "--json").json["forgotten"][0]["actions"]
     assert (emitted is None) is not known
     assert not known or [action["subject"] for action in emitted] == ["acme/01a2"]
-    ran = set_up("recover", "resume", *WHY, "--operator", "ada")
+    ran = cli("recover", "resume", *WHY, "--operator", "ada")
     assert ran.exit_code == 2
     assert ("operator actions were lost (1)" in ran.err) is known
-    assert set_up("recover", "resume", *WHY, *TWO).exit_code == 0
+    assert cli("recover", "resume", *WHY, *TWO).exit_code == 0
 
 
 def test_payouts_resume_automatically_after_a_replay_without_findings(
@@ -227,11 +227,11 @@ def _matching_bank_list(harness: Harness) -> list[ListedTransfer]:
 
 
 def test_one_operator_can_resume_after_a_replay_without_findings(
-    set_up: Holdfast, harness: Harness, lose_data: Callable[..., UUID], monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     id_ = lose_data()
     alone = ("recover", "resume", *WHY, "--operator", "ada")
-    ran = set_up(*alone)
+    ran = cli(*alone)
     assert ran.exit_code == 2
     assert "not replayed yet" in ran.err
     with harness.engine.begin() as connection:
@@ -239,17 +239,17 @@ def test_one_operator_can_resume_after_a_replay_without_findings(
     credit = Decision(DiscrepancyKind.CREDIT_WITHOUT_ORDER, "RF18", "in suspense, as before", "")
     decisions = [Decision(DiscrepancyKind.UNKNOWN_TO_US, "a", "the bank has it", ""), credit]
     monkeypatch.setattr(commands, "find_decisions", lambda _engine, _listing: (1, decisions))
-    ran = set_up(*alone)
+    ran = cli(*alone)
     assert ran.exit_code == 2
     assert "1 discrepancies need a decision" in ran.err
     same = ("recover", "resume", *WHY, "--operator", "ada", "--second-operator", " ADA ")
-    assert set_up(*same).exit_code == 2
+    assert cli(*same).exit_code == 2
     del decisions[0]
-    assert set_up(*alone).exit_code == 0
+    assert cli(*alone).exit_code == 0
     with harness.engine.connect() as connection:
         row = connection.execute(text("SELECT state, ended_by, ended_by_second FROM forgotten")).one()
     assert tuple(row) == ("ended", "ada", None)
-    assert "nothing is changed" in set_up(*alone).out
+    assert "nothing is changed" in cli(*alone).out
 
 
 def recorded_resume(harness):
@@ -259,7 +259,7 @@ def recorded_resume(harness):
     )
 
 
-def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harness, lose_data, listing):
+def test_resuming_prints_and_records_each_finding_that_it_overrides(cli, harness, lose_data, listing):
     lose_data()
     lost = ["e" * 32, "f" * 32]
     listing.listed = [
@@ -268,8 +268,8 @@ def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harn
         )
         for id_ in lost
     ]
-    findings = set_up("recover", "report", "--json").json["decisions"]
-    ran = set_up("recover", "resume", *WHY, *TWO)
+    findings = cli("recover", "report", "--json").json["decisions"]
+    ran = cli("recover", "resume", *WHY, *TWO)
     assert ran.exit_code == 0
     assert "holdfast payouts pause" in ran.err
     for id_ in lost:
@@ -284,7 +284,7 @@ def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harn
 
 @pytest.mark.parametrize(("cause", "exit_code_alone"), [("no answer", 1), ("set HOLDFAST_BANK_URL", 2)])
 def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
-    set_up, harness, lose_data, listing, monkeypatch, *, cause, exit_code_alone
+    cli, harness, lose_data, listing, monkeypatch, *, cause, exit_code_alone
 ):
     def fail(_bank):
         raise BankUnavailable(cause)
@@ -296,8 +296,8 @@ def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
     harness.send_bank_events(bank_credited(credit))
     with harness.engine.begin() as connection:
         mark_replayed(connection, lose_data(), by="relay")
-    assert set_up("recover", "resume", *WHY, "--operator", "ada").exit_code == exit_code_alone
-    ran = set_up("recover", "resume", *WHY, *TWO)
+    assert cli("recover", "resume", *WHY, "--operator", "ada").exit_code == exit_code_alone
+    ran = cli("recover", "resume", *WHY, *TWO)
     assert ran.exit_code == 0
     assert f"overridden: the bank did not answer, so no transfer was compared: {cause}" in ran.out
     assert f"overridden: credit_without_order {credit['bank_reference']}" in ran.out
@@ -305,7 +305,7 @@ def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
     assert recorded_resume(harness)["bank_error"].startswith(cause)
 
 
-def test_withdrawal_paid_in_the_lost_period_cannot_be_rejected(set_up, harness, lose_data, listing):
+def test_withdrawal_paid_in_the_lost_period_cannot_be_rejected(cli, harness, lose_data, listing):
     platform = harness.platform(harness.a_shop())
     seller, _ = a_cooling_withdrawal(harness, platform, 4_000)
     [row] = harness.execute("SELECT payout_id, withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)
@@ -319,10 +319,10 @@ def test_withdrawal_paid_in_the_lost_period_cannot_be_rejected(set_up, harness, 
         currency="CNY",
     )
     listing.listed = [paid]
-    refused = set_up(*reject, "ada")
+    refused = cli(*reject, "ada")
     assert refused.exit_code == 1
     assert "the bank received it" in refused.err
 
     listing.listed = []
-    assert [set_up(*reject, name).exit_code for name in ("ada", "bob")] == [0, 0]
+    assert [cli(*reject, name).exit_code for name in ("ada", "bob")] == [0, 0]
     assert money(harness, platform, seller) == (10_000, 0)

@@ -6,11 +6,11 @@ import pytest
 
 from accounting.actions.store import Action, record_actions
 from tests.integration.command_support.command_runs import Holdfast, books_are_right, outbox_mark, relay_since
-from tests.integration.command_support.forgotten_transfers import (
+from tests.integration.command_support.lost_transfers import (
     WHY,
     HarnessFactory,
     ListingBank,
-    forgotten_payout,
+    lost_payout,
     reported,
 )
 from tests.workflow_support.books import balance
@@ -34,7 +34,7 @@ def lost(make_harness: HarnessFactory, bank: ListingBank) -> "LostPayout":
         platform=platform,
         seller=seller,
         withdrawal=withdrawal,
-        end_to_end_id=forgotten_payout(bank, platform.shop, withdrawal, 4_000),
+        end_to_end_id=lost_payout(bank, platform.shop, withdrawal, 4_000),
     )
 
 
@@ -80,23 +80,23 @@ class LostPayout:
 
 
 def test_lost_payout_that_is_never_resent_is_imported_once(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout
+    cli: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
     mark = lost.mark
-    dry = set_up(*lost.named, "--dry-run", "--json")
+    dry = cli(*lost.named, "--dry-run", "--json")
     assert dry.exit_code == 0
     assert dry.json["amount"] == 4_000
     assert dry.json["owed"] == 0
     assert dry.json["dry_run"] is True
     assert lost.has() == {"available": 10_000}, "nothing is changed"
     assert lost.mark == mark, "nothing is changed"
-    first = set_up(*lost.named, "--json")
+    first = cli(*lost.named, "--json")
     assert first.exit_code == 0
     assert first.json["again"] is False
     assert first.json["at_bank"] == "settled"
     assert lost.has() == {"available": 6_000, "in_payout": 4_000}
-    assert reported(set_up, bank) == {}
-    for again in (set_up(*lost.named, "--json"), set_up(*lost.named, "--dry-run", "--json")):
+    assert reported(cli, bank) == {}
+    for again in (cli(*lost.named, "--json"), cli(*lost.named, "--dry-run", "--json")):
         assert again.exit_code == 0
         assert again.json["again"] is True
     relay_since(lost.harness, mark)
@@ -107,9 +107,9 @@ def test_lost_payout_that_is_never_resent_is_imported_once(
         "payout.settled",
     ]
     assert bank.amounts == {lost.end_to_end_id: (4_000, "CNY")}, "nothing was sent"
-    actions = set_up("trace", "--shop", lost.platform.shop, "--withdrawal", lost.withdrawal, "--json").json
+    actions = cli("trace", "--shop", lost.platform.shop, "--withdrawal", lost.withdrawal, "--json").json
     assert [(a["operator"], a["action"]) for a in actions["actions"]] == [("ada", "payout_adopted")]
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def types_since(harness: Harness, withdrawal: str) -> list[str]:
@@ -123,28 +123,28 @@ def types_since(harness: Harness, withdrawal: str) -> list[str]:
 
 
 def test_amount_not_yet_available_is_owed_and_repaid_by_the_next_release(
-    set_up: Holdfast, lost: LostPayout
+    cli: Holdfast, lost: LostPayout
 ) -> None:
     """The orders that funded it are resent, and held for a whole protection period again."""
     lost.spends(9_000)
     mark = lost.mark
-    assert set_up(*lost.named, "--json").json["owed"] == 3_000
+    assert cli(*lost.named, "--json").json["owed"] == 3_000
     relay_since(lost.harness, mark)
     assert lost.has() == {"bank_cash": 13_000, "receivable": -3_000}
-    books_are_right(set_up)
+    books_are_right(cli)
     lost.harness.released_order(lost.platform.shop, splits={lost.seller: 5_000})
     assert lost.has() == {"bank_cash": 13_000, "available": 2_000}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 @pytest.mark.parametrize("released", [0, 2_000, 5_000])
 def test_returned_imported_payout_first_repays_its_advance(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout, released: int
+    cli: Holdfast, bank: ListingBank, lost: LostPayout, released: int
 ) -> None:
     """Otherwise the seller could withdraw it while the orders that funded it are still held."""
     lost.spends(9_000)
     mark = lost.mark
-    assert set_up(*lost.named).exit_code == 0
+    assert cli(*lost.named).exit_code == 0
     relay_since(lost.harness, mark)
     if released:
         lost.harness.released_order(lost.platform.shop, splits={lost.seller: released})
@@ -152,26 +152,26 @@ def test_returned_imported_payout_first_repays_its_advance(
     lost.harness.collect_returns()
     # Of 10,000 it has spent 9,000; 1,000 of the payout was its own.
     assert lost.has() == {"bank_cash": 9_000, "available": 1_000 + released}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_importing_an_already_returned_payout_changes_no_balance(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout
+    cli: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
     lost.spends(10_000)
     bank.sends_back(lost.end_to_end_id)
     mark = lost.mark
-    assert set_up(*lost.named, "--json").json["owed"] == 4_000
+    assert cli(*lost.named, "--json").json["owed"] == 4_000
     relay_since(lost.harness, mark)
     assert lost.has() == {"bank_cash": 10_000}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_late_resend_by_the_shop_gets_the_same_answer_and_pays_nothing(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout
+    cli: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
     mark = lost.mark
-    assert set_up(*lost.named).exit_code == 0
+    assert cli(*lost.named).exit_code == 0
     relay_since(lost.harness, mark)
     again = lost.platform.withdraws(lost.seller, 4_000, withdrawal_id=lost.withdrawal)
     assert {emitted.type for emitted in lost.harness.seller_withdraws(again)} == {"withdrawal.accepted"}
@@ -179,19 +179,19 @@ def test_late_resend_by_the_shop_gets_the_same_answer_and_pays_nothing(
     [emitted] = lost.harness.seller_withdraws(other)
     assert emitted.data["reason"] == "conflicting_duplicate"
     assert lost.has() == {"available": 6_000, "bank_cash": 4_000}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_payout_refused_on_resend_is_imported_beside_its_refusal(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout
+    cli: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
     lost.spends(7_000)
     refused = lost.platform.withdraws(lost.seller, 4_000, withdrawal_id=lost.withdrawal)
     assert lost.harness.seller_withdraws(refused)[-1].data["reason"] == "insufficient_funds"
     mark = lost.mark
-    assert set_up(*lost.named, "--json").json["owed"] == 1_000
+    assert cli(*lost.named, "--json").json["owed"] == 1_000
     relay_since(lost.harness, mark)
-    assert reported(set_up, bank) == {}
+    assert reported(cli, bank) == {}
     assert lost.has() == {"bank_cash": 11_000, "receivable": -1_000}
     emitted = types_since(lost.harness, lost.withdrawal)
     assert sorted(emitted) == [
@@ -204,12 +204,12 @@ def test_payout_refused_on_resend_is_imported_beside_its_refusal(
         "withdrawal.rejected",
         "withdrawal.accepted",
     }
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 @pytest.mark.parametrize("state", ["checking", "pending", "accepted"])
 def test_resent_request_in_progress_is_left_to_the_workers(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout, state: str
+    cli: Holdfast, bank: ListingBank, lost: LostPayout, state: str
 ) -> None:
     resent = lost.platform.withdraws(lost.seller, 4_000, withdrawal_id=lost.withdrawal)
     if state == "checking":
@@ -217,13 +217,13 @@ def test_resent_request_in_progress_is_left_to_the_workers(
     else:
         if state == "pending":
             limits = ("--currency", "CNY", "--per-withdrawal", "1000")
-            set_up("seller", "limits", lost.platform.shop, lost.seller, *limits)
+            cli("seller", "limits", lost.platform.shop, lost.seller, *limits)
         else:
             # It goes out under the id that the bank knows.
-            del bank.words[lost.end_to_end_id]
+            del bank.statuses[lost.end_to_end_id]
         lost.harness.seller_withdraws(resent)
     before = lost.harness.value("SELECT count(*) FROM postings")
-    ran = set_up(*lost.named)
+    ran = cli(*lost.named)
     assert ran.exit_code == 1
     assert state in ran.err
     assert lost.harness.value("SELECT count(*) FROM postings") == before
@@ -239,33 +239,33 @@ def test_resent_request_in_progress_is_left_to_the_workers(
     ],
 )
 def test_import_with_a_mistyped_option_changes_nothing(
-    set_up: Holdfast, lost: LostPayout, option: str, value: str, message: str
+    cli: Holdfast, lost: LostPayout, option: str, value: str, message: str
 ) -> None:
     named = list(lost.named)
     named[named.index(option) + 1] = value
     before = lost.has()
-    ran = set_up(*named)
+    ran = cli(*named)
     assert ran.exit_code == 1, ran.err
     assert message in ran.err, ran.err
     assert lost.has() == before
 
 
 def test_payout_rejected_by_the_bank_is_not_imported(
-    set_up: Holdfast, bank: ListingBank, lost: LostPayout
+    cli: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
-    bank.words[lost.end_to_end_id] = BankStatus.REJECTED
-    assert set_up(*lost.named).exit_code == 1
+    bank.statuses[lost.end_to_end_id] = BankStatus.REJECTED
+    assert cli(*lost.named).exit_code == 1
     assert lost.has() == {"available": 10_000}
 
 
-def test_large_import_needs_an_approver(set_up: Holdfast, bank: ListingBank, lost: LostPayout) -> None:
+def test_large_import_needs_an_approver(cli: Holdfast, bank: ListingBank, lost: LostPayout) -> None:
     bank.amounts[lost.end_to_end_id] = (200_000, "CNY")
-    assert set_up(*lost.named).exit_code == 2
-    assert set_up(*lost.named, "--second-operator", "ADA").exit_code == 2
-    assert set_up(*lost.named, "--second-operator", "grace").exit_code == 0
+    assert cli(*lost.named).exit_code == 2
+    assert cli(*lost.named, "--second-operator", "ADA").exit_code == 2
+    assert cli(*lost.named, "--second-operator", "grace").exit_code == 0
 
 
-def test_concurrent_imports_book_once(set_up: Holdfast, lost: LostPayout) -> None:
+def test_concurrent_imports_book_once(cli: Holdfast, lost: LostPayout) -> None:
     payout = payout_adoptions.LostPayout(
         shop_id=lost.platform.shop,
         withdrawal_id=lost.withdrawal,

@@ -4,7 +4,7 @@ import pytest
 
 from ledger.ids import key_id
 from tests.integration.command_support.command_runs import Holdfast, books_are_right, outbox_mark, relay_since
-from tests.integration.command_support.forgotten_transfers import WHY, HarnessFactory, ListingBank, reported
+from tests.integration.command_support.lost_transfers import WHY, HarnessFactory, ListingBank, reported
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
 from tests.workflow_support.harness import Harness
@@ -26,38 +26,38 @@ def a_lost_refund(
         harness.send_orders(order_paid(shop, order))
         harness.send_bank_events(bank_credited(credit_data(order)))
     id_ = key_id("refund", shop, "refund", refund).hex
-    bank.words[id_] = BankStatus.SETTLED
+    bank.statuses[id_] = BankStatus.SETTLED
     bank.amounts[id_] = (4_000, "CNY")
     named = ["recover", "adopt", "refund", "--shop", shop, "--refund", refund, "--order", order["order_id"]]
     return shop, refund, [*named, *WHY]
 
 
 def test_lost_refund_that_is_never_resent_is_imported_once(
-    set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank
+    cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
     harness = make_harness(bank)
     shop, refund, named = a_lost_refund(harness, bank)
-    assert set(reported(set_up, bank).values()) == {"transfer_unknown_to_us"}
-    assert set_up(*named, "--part", "s-1=4000", "--dry-run").exit_code == 0
+    assert set(reported(cli, bank).values()) == {"transfer_unknown_to_us"}
+    assert cli(*named, "--part", "s-1=4000", "--dry-run").exit_code == 0
     assert balance(harness.engine, shop, "s-1")["held"] == 10_000
-    assert set(reported(set_up, bank).values()) == {"transfer_unknown_to_us"}
+    assert set(reported(cli, bank).values()) == {"transfer_unknown_to_us"}
     mark = outbox_mark(harness)
-    set_up("payouts", "pause", "--shop", shop, "--why", "restored")
-    assert set_up(*named, "--part", "s-1=4000", "--json").json["again"] is False
-    assert set_up(*named, "--part", "s-1=4000", "--json").json["again"] is True
+    cli("payouts", "pause", "--shop", shop, "--why", "restored")
+    assert cli(*named, "--part", "s-1=4000", "--json").json["again"] is False
+    assert cli(*named, "--part", "s-1=4000", "--json").json["again"] is True
     relay_since(harness, mark)
     assert harness.value("SELECT state FROM refunds WHERE refund_id = :r", r=refund) == "settled"
     held = balance(harness.engine, shop, "s-1")
     assert (held["held"], held["bank_cash"], held.get("refundable", 0)) == (6_000, 4_000, 0)
     assert len(bank.amounts) == 1, "nothing was sent"
-    assert reported(set_up, bank) == {}
-    books_are_right(set_up)
+    assert reported(cli, bank) == {}
+    books_are_right(cli)
 
 
-def test_a_lost_refund_is_imported_with_its_fee(set_up, make_harness, bank):
+def test_a_lost_refund_is_imported_with_its_fee(cli, make_harness, bank):
     harness = make_harness(bank)
     shop, _, named = a_lost_refund(harness, bank)
-    assert set_up(*named, "--part", "s-1=4000", "--fee", "s-1=0.00 CNY").exit_code == 0
+    assert cli(*named, "--part", "s-1=4000", "--fee", "s-1=0.00 CNY").exit_code == 0
     query = "SELECT named_minor, named_fee_minor FROM holds WHERE shop_id = :shop"
     assert harness.execute(query, shop=shop) == [(4_000, 0)]
 
@@ -72,7 +72,7 @@ def test_a_lost_refund_is_imported_with_its_fee(set_up, make_harness, bank):
     ],
 )
 def test_mismatched_refund_is_not_imported(
-    set_up: Holdfast,
+    cli: Holdfast,
     make_harness: HarnessFactory,
     bank: ListingBank,
     *,
@@ -83,7 +83,7 @@ def test_mismatched_refund_is_not_imported(
     harness = make_harness(bank)
     shop, refund, named = a_lost_refund(harness, bank, released=released)
     before = balance(harness.engine, shop, "s-1")
-    ran = set_up(*named, *[argument for part in parts for argument in ("--part", part)])
+    ran = cli(*named, *[argument for part in parts for argument in ("--part", part)])
     assert ran.exit_code == 1
     assert ran.err.count("\n") == 1
     assert error in ran.err
@@ -92,7 +92,7 @@ def test_mismatched_refund_is_not_imported(
 
 
 @pytest.mark.parametrize("parts", [["s-1"], ["s-1=0"], ["s-1=-1"], ["=1"], ["s-1=1", "s-1=2"], ["s-1=1.5"]])
-def test_parts_of_a_refund_are_read_strictly(set_up: Holdfast, bank: ListingBank, parts: list[str]) -> None:
+def test_parts_of_a_refund_are_read_strictly(cli: Holdfast, bank: ListingBank, parts: list[str]) -> None:
     assert bank
     named = ("recover", "adopt", "refund", "--shop", "s", "--refund", "r", "--order", "o", *WHY)
-    assert set_up(*named, *[argument for part in parts for argument in ("--part", part)]).exit_code == 2
+    assert cli(*named, *[argument for part in parts for argument in ("--part", part)]).exit_code == 2

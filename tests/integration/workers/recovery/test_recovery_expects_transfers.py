@@ -16,9 +16,9 @@ def expected_at_the_bank(harness):
         return {decision.subject for decision in compare_transfers(find_known_transfers(connection), [])}
 
 
-def test_a_refund_split_by_credit_is_expected_as_its_parts(set_up, make_harness):
+def test_a_refund_split_by_credit_is_expected_as_its_parts(cli, make_harness):
     bank = ScriptedBank(submit=[SETTLED])
-    order = Order(set_up, bank, make_harness(bank))
+    order = Order(cli, bank, make_harness(bank))
     order.gets(6_000, 4_000)
     order.combine()
     before = expected_at_the_bank(order.harness)
@@ -29,7 +29,7 @@ def test_a_refund_split_by_credit_is_expected_as_its_parts(set_up, make_harness)
     }
 
 
-def test_a_card_refund_is_not_expected(set_up, harness):
+def test_a_card_refund_is_not_expected(cli, harness):
     shop = CardShop(harness)
     order = shop.order()
     shop.settle(line("payment", order))

@@ -3,11 +3,11 @@
 import pytest
 
 from tests.integration.command_support.command_runs import Holdfast, outbox_mark, relay_since
-from tests.integration.command_support.forgotten_transfers import (
+from tests.integration.command_support.lost_transfers import (
     WHY,
     HarnessFactory,
     ListingBank,
-    forgotten_payout,
+    lost_payout,
     reported,
 )
 from tests.workflow_support.events import (
@@ -32,7 +32,7 @@ def a_refund(harness: Harness, shop: str, amount: int = 4_000) -> str:
 
 
 def test_transfer_known_to_both_sides_is_not_reported_in_any_state(
-    set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank
+    cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -43,64 +43,64 @@ def test_transfer_known_to_both_sides_is_not_reported_in_any_state(
         harness.seller_withdraws(platform.withdraws(seller, 1_000))
     bank.mood = "settle"
     harness.seller_withdraws(platform.withdraws(seller, 1_000))
-    *_, came_back = bank.words
+    *_, came_back = bank.statuses
     bank.sends_back(came_back)
-    assert reported(set_up, bank) == {}, "the list of returns tells it"
+    assert reported(cli, bank) == {}, "the list of returns tells it"
     harness.collect_returns()
     bank.mood = "reject"
     refused = a_refund(harness, shop)
     by_hand = a_refund(harness, shop)
     bank.mood = "settle"
     returned = a_refund(harness, shop)
-    *_, came_back = bank.words
+    *_, came_back = bank.statuses
     bank.sends_back(came_back)
     harness.collect_returns()
     mark = outbox_mark(harness)
-    assert set_up("refund", "settle", "--shop", shop, "--refund", by_hand, *WHY).exit_code == 0
+    assert cli("refund", "settle", "--shop", shop, "--refund", by_hand, *WHY).exit_code == 0
     for refund in (refused, returned):
-        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
     relay_since(harness, mark)
-    assert len(set(bank.words)) == 5 + 3 + 2
-    assert reported(set_up, bank) == {}
+    assert len(set(bank.statuses)) == 5 + 3 + 2
+    assert reported(cli, bank) == {}
 
 
 @pytest.mark.parametrize("state", ["checking", "pending"])
 def test_resent_withdrawal_without_a_transfer_yet_is_known(
-    set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank, state: str
+    cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank, state: str
 ) -> None:
     """It awaits its password check, manual review or cooling-off, and is sent under the id the bank knows."""
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = fresh("w")
-    id_ = forgotten_payout(bank, platform.shop, withdrawal, 4_000)
-    assert reported(set_up, bank) == {id_: "transfer_unknown_to_us"}
+    id_ = lost_payout(bank, platform.shop, withdrawal, 4_000)
+    assert reported(cli, bank) == {id_: "transfer_unknown_to_us"}
     resent = platform.withdraws(seller, 4_000, withdrawal_id=withdrawal)
     if state == "checking":
         harness.book_withdrawals(resent)
     else:
         limits = ("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "1000")
-        assert set_up(*limits).exit_code == 0
+        assert cli(*limits).exit_code == 0
         harness.seller_withdraws(resent)
     assert harness.value("SELECT state FROM withdrawals WHERE withdrawal_id = :w", w=withdrawal) == state
-    assert reported(set_up, bank) == {}
+    assert reported(cli, bank) == {}
 
 
 def test_withdrawal_refused_on_resend_is_reported_as_paid(
-    set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank
+    cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
     """Its money was not released again yet, and a refusal is final."""
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=3_999)
     withdrawal = fresh("w")
-    id_ = forgotten_payout(bank, platform.shop, withdrawal, 4_000)
+    id_ = lost_payout(bank, platform.shop, withdrawal, 4_000)
     harness.seller_withdraws(platform.withdraws(seller, 4_000, withdrawal_id=withdrawal))
-    assert reported(set_up, bank) == {id_: "transfer_paid_though_refused"}
+    assert reported(cli, bank) == {id_: "transfer_paid_though_refused"}
 
 
 def test_transfer_that_ends_during_the_report_is_not_reported(
-    set_up: Holdfast, make_harness: HarnessFactory, bank: ListingBank
+    cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
     """The transfer settles and is booked after the bank's list is read, but before the database is."""
     harness = make_harness(bank)
@@ -118,7 +118,7 @@ def test_transfer_that_ends_during_the_report_is_not_reported(
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(bank, "transfers_after", list_and_settle)
-        assert reported(set_up, bank) == {}
+        assert reported(cli, bank) == {}
     assert harness.value(
-        "SELECT state FROM transfers WHERE end_to_end_id = :id", id=next(iter(bank.words))
+        "SELECT state FROM transfers WHERE end_to_end_id = :id", id=next(iter(bank.statuses))
     ) == ("settled")

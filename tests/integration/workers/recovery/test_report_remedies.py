@@ -4,7 +4,7 @@ import pytest
 
 from ledger.ids import derive_id, key_id
 from tests.integration.command_support.command_runs import books_are_right, outbox_mark, relay_since
-from tests.integration.command_support.forgotten_transfers import WHY, forgotten_payout, reported
+from tests.integration.command_support.lost_transfers import WHY, lost_payout, reported
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import (
     bank_credited,
@@ -34,25 +34,25 @@ def find_finding(holdfast, subject):
 
 
 def paid_by(bank, end_to_end_id, amount):
-    bank.words[end_to_end_id] = BankStatus.SETTLED
+    bank.statuses[end_to_end_id] = BankStatus.SETTLED
     bank.amounts[end_to_end_id] = (amount, "CNY")
     return end_to_end_id
 
 
 @pytest.mark.parametrize("booking", ["shop deposit", "book interest", "book funding", "suspense return"])
-def test_a_credit_is_listed_until_it_is_booked(set_up, make_harness, bank, booking):
+def test_a_credit_is_listed_until_it_is_booked(cli, make_harness, bank, booking):
     harness = make_harness(bank)
     credit = a_credit(harness)
-    finding = find_finding(set_up, credit["bank_reference"])
+    finding = find_finding(cli, credit["bank_reference"])
     assert f"entry {credit['statement_line']} of sim" in finding["detail"]
     assert "Return it only once" in finding["remedy"]
-    assert set_up("recover", "report").exit_code == 1
+    assert cli("recover", "report").exit_code == 1
     shop = ("--shop", harness.a_shop()) if booking == "shop deposit" else ()
-    assert set_up(*booking.split(), "sim", credit["statement_line"], *shop, *BY_TWO).exit_code == 0
-    assert find_finding(set_up, credit["bank_reference"]) is None
+    assert cli(*booking.split(), "sim", credit["statement_line"], *shop, *BY_TWO).exit_code == 0
+    assert find_finding(cli, credit["bank_reference"]) is None
 
 
-def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(set_up, make_harness, bank):
+def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(cli, make_harness, bank):
     harness = make_harness(bank)
     shop = harness.a_shop()
     refund = fresh("r")
@@ -63,21 +63,21 @@ def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(set_up, make_ha
     harness.send_buyer_requests(refund_requested(shop, order, {"s-1": 4_000}, refund_id=refund))
 
     clawback = ("clawback", "add", "--shop", shop, "--seller", "s-1", "--amount", "40.00 CNY")
-    assert set_up(*clawback, *BY_TWO).exit_code == 0
+    assert cli(*clawback, *BY_TWO).exit_code == 0
     assert balance(harness.engine, shop, "s-1")["available"] == 6_000
-    finding = find_finding(set_up, id_)
+    finding = find_finding(cli, id_)
     assert finding["what"] == "transfer_paid_though_refused"
     assert "book write-off" in finding["remedy"]
-    assert set_up("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
-    assert reported(set_up, bank) == {}
-    books_are_right(set_up)
+    assert cli("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
+    assert reported(cli, bank) == {}
+    books_are_right(cli)
 
 
 def lose_a_payout(harness, bank, shop):
     seller = harness.a_seller(harness.platform(shop), available=10_000)
     withdrawal = fresh("w")
     options = ("--shop", shop, "--withdrawal", withdrawal, "--seller", seller, "--destination", "d-1")
-    return forgotten_payout(bank, shop, withdrawal, 4_000), ("recover", "import", "payout", *options)
+    return lost_payout(bank, shop, withdrawal, 4_000), ("recover", "import", "payout", *options)
 
 
 def lose_a_refund(harness, bank, shop):
@@ -104,7 +104,7 @@ def lose_a_return(harness, bank, _shop):
 
 
 @pytest.mark.parametrize("lose", [lose_a_payout, lose_a_refund, lose_a_return])
-def test_a_lost_transfer_is_booked_again_and_its_debit_leaves_suspense(set_up, make_harness, bank, lose):
+def test_a_lost_transfer_is_booked_again_and_its_debit_leaves_suspense(cli, make_harness, bank, lose):
     def booked_as():
         return harness.value("SELECT booked_as FROM bank_debits WHERE end_to_end_id = :id", id=id_)
 
@@ -113,28 +113,28 @@ def test_a_lost_transfer_is_booked_again_and_its_debit_leaves_suspense(set_up, m
     debit = debit_data(order_data(), amount=4_000, end_to_end_id=id_, kind="transfer")
     harness.send_bank_events(bank_debited(debit))
     assert booked_as() is None
-    assert find_finding(set_up, id_)["remedy"] in set_up("recover", "report").out, "in full"
+    assert find_finding(cli, id_)["remedy"] in cli("recover", "report").out, "in full"
     mark = outbox_mark(harness)
-    assert set_up(*command, *BY_TWO).exit_code == 0
+    assert cli(*command, *BY_TWO).exit_code == 0
     relay_since(harness, mark)
-    assert reported(set_up, bank) == {}
+    assert reported(cli, bank) == {}
 
     sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
     harness.run()
     assert booked_as() == "transfer"
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 @pytest.mark.parametrize("lose", [lose_a_payout, lose_a_refund])
-def test_a_transfer_whose_debit_is_written_off_cannot_be_imported(set_up, make_harness, bank, lose):
+def test_a_transfer_whose_debit_is_written_off_cannot_be_imported(cli, make_harness, bank, lose):
     harness = make_harness(bank)
     id_, command = lose(harness, bank, harness.a_shop())
     debit = debit_data(order_data(), amount=4_000, end_to_end_id=id_, kind="transfer")
     harness.send_bank_events(bank_debited(debit))
-    assert set_up("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
+    assert cli("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
     postings = harness.value("SELECT count(*) FROM postings")
-    refused = set_up(*command, *BY_TWO)
+    refused = cli(*command, *BY_TWO)
     assert refused.exit_code == 1
     assert "written off" in refused.err
     assert harness.value("SELECT count(*) FROM postings") == postings
-    assert reported(set_up, bank) == {}
+    assert reported(cli, bank) == {}

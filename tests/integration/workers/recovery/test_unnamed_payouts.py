@@ -5,9 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from tests.integration.command_support.client_accounts import an_account, relay_looks
+from tests.integration.command_support.client_accounts import an_account, record_closed_days
 from tests.integration.command_support.command_runs import books_are_right, outbox_mark, relay_since
-from tests.integration.command_support.forgotten_transfers import WHY, forgotten_payout, reported
+from tests.integration.command_support.lost_transfers import WHY, lost_payout, reported
 from tests.workflow_support.books import balance
 from tests.workflow_support.days import today
 from tests.workflow_support.events import (
@@ -71,7 +71,7 @@ class Market:
             self.account, str(self.day), self.opening, *self.amounts, currency=self.currency
         )
         self.harness.send_bank_events(statement_closed(closed | {"statement_id": self.statement_id}))
-        relay_looks(self.harness)
+        record_closed_days(self.harness)
         self.day += timedelta(days=1)
         self.opening += sum(self.amounts)
         self.amounts = []
@@ -113,21 +113,21 @@ class Market:
         relay_since(self.harness, mark)
 
 
-def test_covering_the_payout_first_pays_the_seller_once_without_a_pause(set_up, make_harness, bank):
-    market = Market(set_up, make_harness(bank), "CNY")
+def test_covering_the_payout_first_pays_the_seller_once_without_a_pause(cli, make_harness, bank):
+    market = Market(cli, make_harness(bank), "CNY")
     market.run("bank", "account", "payouts", "sim", market.account)
-    lost = forgotten_payout(bank, market.shop, "w-1", LOST)
+    lost = lost_payout(bank, market.shop, "w-1", LOST)
     market.cover()
     market.charge_seller()
-    assert reported(set_up, bank) == {lost: "transfer_unknown_to_us"}
+    assert reported(cli, bank) == {lost: "transfer_unknown_to_us"}
     assert not market.close_day()
     debit = market.debit(lost, LOST)
     assert not market.close_day()
     market.write_off(debit)
-    assert set_up("recover", "report").exit_code == 0
+    assert cli("recover", "report").exit_code == 0
 
     named = ("--shop", market.shop, "--withdrawal", "w-1", "--seller", market.seller, "--destination", "d-1")
-    refused = set_up("recover", "import", "payout", *named, *BY_TWO)
+    refused = cli("recover", "import", "payout", *named, *BY_TWO)
     assert refused.exit_code == 1
     assert "written off" in refused.err
 
@@ -144,11 +144,11 @@ def test_covering_the_payout_first_pays_the_seller_once_without_a_pause(set_up, 
     report = ("report", "sellers", "--shop", market.shop, "--year", str(today().year), "--json")
     [totals] = market.run(*report).json
     assert [totals[name] for name in ("gross", "clawbacks", "fees", "net")] == [SALES, LOST, 0, SALES - LOST]
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
-def test_payouts_pause_each_day_until_the_shortfall_is_covered(set_up, make_harness, bank):
-    market = Market(set_up, make_harness(bank), "EUR")
+def test_payouts_pause_each_day_until_the_shortfall_is_covered(cli, make_harness, bank):
+    market = Market(cli, make_harness(bank), "EUR")
     market.charge_seller()
     market.write_off(market.debit("e" * 32, LOST))
     for _ in range(2):
@@ -159,16 +159,14 @@ def test_payouts_pause_each_day_until_the_shortfall_is_covered(set_up, make_harn
 
 
 @pytest.mark.parametrize(("currency", "debited"), [("SEK", LOST), ("NOK", LOST - 1)])
-def test_a_write_off_ends_only_the_finding_with_its_id_and_amount(
-    set_up, make_harness, bank, currency, debited
-):
-    market = Market(set_up, make_harness(bank), currency)
-    first = forgotten_payout(bank, market.shop, "w-1", LOST)
-    second = forgotten_payout(bank, market.shop, "w-2", LOST)
+def test_a_write_off_ends_only_the_finding_with_its_id_and_amount(cli, make_harness, bank, currency, debited):
+    market = Market(cli, make_harness(bank), currency)
+    first = lost_payout(bank, market.shop, "w-1", LOST)
+    second = lost_payout(bank, market.shop, "w-2", LOST)
     bank.amounts = dict.fromkeys((first, second), (LOST, currency))
     market.debit(second, LOST)
     assert "holdfast clawback add" in market.write_off(market.debit(first, debited)).err
-    assert set(reported(set_up, bank)) == ({second} if debited == LOST else {first, second})
+    assert set(reported(cli, bank)) == ({second} if debited == LOST else {first, second})
 
     named = ("--shop", market.shop, "--withdrawal", "w-2", "--seller", market.seller, "--destination", "d-1")
     market.run("recover", "import", "payout", *named, *BY_TWO)

@@ -15,12 +15,12 @@ QR_IBAN = "CH4431999123000889012"
 
 
 @pytest.fixture
-def cli(set_up: Holdfast, topology: None) -> Holdfast:
+def cli(cli: Holdfast, topology: None) -> Holdfast:
     """The command line, with the broker's topology applied and one bank registered."""
     # A bank has eight keys at most.
-    if set_up("bank", "key", "list", "sim").exit_code != 0:
-        assert set_up("bank", "key", "add", "sim", "--ed25519", a_public_key()).exit_code == 0
-    return set_up
+    if cli("bank", "key", "list", "sim").exit_code != 0:
+        assert cli("bank", "key", "add", "sim", "--ed25519", a_public_key()).exit_code == 0
+    return cli
 
 
 def a_prefix() -> str:

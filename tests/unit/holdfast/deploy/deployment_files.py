@@ -106,7 +106,7 @@ class Unit:
     def all(self, section: str, name: str) -> list[str]:
         return [value for in_section, key, value in self.entries if (in_section, key) == (section, name)]
 
-    def one(self, section: str, name: str) -> str:
+    def single(self, section: str, name: str) -> str:
         [value] = self.all(section, name)
         return value
 

@@ -44,10 +44,10 @@ def test_backup_option_only_adds_a_separate_backup_folder(tmp_path):
     assert "pg1-port=5544\nrepo1-path=/mnt/backup/database\n" in backup["pgbackrest.conf"]
     assert "-p 5544 -d money" in backup["holdfast-backup"]
     assert r"\"staging\".sweep_marks" in backup["holdfast-backup"]
-    assert Unit(backup["connector.conf"]).one("Service", "ReadWritePaths") == "-/mnt/backup"
+    assert Unit(backup["connector.conf"]).single("Service", "ReadWritePaths") == "-/mnt/backup"
     for name in ("holdfast-backup", "holdfast-backup-files"):
-        assert Unit(backup[f"{name}.timer"]).one("Install", "WantedBy") == "holdfast.target"
-        assert Unit(backup[f"{name}.service"]).one("Unit", "RequiresMountsFor") == "/mnt/backup"
+        assert Unit(backup[f"{name}.timer"]).single("Install", "WantedBy") == "holdfast.target"
+        assert Unit(backup[f"{name}.service"]).single("Unit", "RequiresMountsFor") == "/mnt/backup"
 
 
 @pytest.mark.parametrize(

@@ -56,7 +56,7 @@ def test_a_web_server_gets_its_key_as_a_credential(tmp_path):
         files.write(name)
     unit = unit_for(tmp_path, "sellers")
     assert f"tls.key:{tmp_path}/sellers.key" in unit.all("Service", "LoadCredential")
-    assert "HOLDFAST_SELLERS_TLS_KEY=${CREDENTIALS_DIRECTORY}/tls.key" in unit.one("Service", "ExecStart")
+    assert "HOLDFAST_SELLERS_TLS_KEY=${CREDENTIALS_DIRECTORY}/tls.key" in unit.single("Service", "ExecStart")
     with pytest.raises(BadUsage, match=r"has HOLDFAST_SELLERS_URL=https://payouts.example.com:8443, not"):
         add_public_addresses(files, {"sellers": "https://other.example.com"}, None, is_host=True)
 
@@ -92,7 +92,7 @@ def test_behind_a_proxy_no_certificate_is_needed(tmp_path, proxy, is_public):
 def test_the_connector_may_write_its_folders_and_rename_between_them(tmp_path):
     writable = unit_for(with_profile(tmp_path, GERMAN), "bank").all("Service", "ReadWritePaths")
     assert writable == ["/srv/hausbank", "/var/lib/holdfast-kept/hausbank"]
-    assert "--into /srv/hausbank/in " in unit_for(tmp_path, "fetch").one("Service", "ExecStart")
+    assert "--into /srv/hausbank/in " in unit_for(tmp_path, "fetch").single("Service", "ExecStart")
     at_home = with_profile(tmp_path, GERMAN.replace("/srv/hausbank/out", "/home/ebics/out"))
     assert unit_for(at_home, "bank").all("Service", "BindPaths") == ["/home/ebics/out"]
 
@@ -162,7 +162,7 @@ def test_units_fall_back_to_the_default_environment_with_a_warning(write_from, e
 
 
 def test_units_get_an_empty_home_that_libpq_can_search():
-    assert {unit.one("Service", "ProtectHome") for unit in units().values()} == {"tmpfs"}
+    assert {unit.single("Service", "ProtectHome") for unit in units().values()} == {"tmpfs"}
 
 
 @pytest.mark.parametrize("job", JOBS, ids=lambda job: job.name)
@@ -171,9 +171,9 @@ def test_job_is_scheduled_on_every_platform_with_a_non_owner_login(job):
     login = job.login.name
     assert job.login.role in {"operator", "viewer"}
     unit = Unit(WRITTEN[f"systemd/holdfast-{job.name}.service"])
-    assert command in unit.one("Service", "ExecStart")
+    assert command in unit.single("Service", "ExecStart")
     assert unit.all("Service", "EnvironmentFile")[1:] == [f"/etc/holdfast/{login}.env"]
-    assert Unit(WRITTEN[f"systemd/holdfast-{job.name}.timer"]).one("Timer", "OnCalendar")
+    assert Unit(WRITTEN[f"systemd/holdfast-{job.name}.timer"]).single("Timer", "OnCalendar")
     service = compose()["services"][job.name]
     assert " ".join(service["command"]).startswith(command)
     assert service["env_file"][1]["path"] == f"secrets/{login}.env"
@@ -202,7 +202,7 @@ def test_every_job_except_the_audit_times_out_within_a_day():
         cron_job.name: cron_job.document["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
         for cron_job in of_kind("CronJob")
     } | {
-        name: int(Unit(text).one("Service", "TimeoutStartSec").removesuffix("h")) * 3_600
+        name: int(Unit(text).single("Service", "TimeoutStartSec").removesuffix("h")) * 3_600
         for name, text in WRITTEN.items()
         if "Type=oneshot" in text
     }

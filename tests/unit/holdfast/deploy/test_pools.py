@@ -41,7 +41,7 @@ def test_every_process_is_deployed_on_every_platform() -> None:
         name: pod_of(workload)["containers"][0]["command"] for name, workload in workloads().items()
     } == commands
     assert {name: services[name]["command"] for name in NAMES} == commands
-    assert {name: unit.one("Service", "ExecStart") for name, unit in units().items()} == {
+    assert {name: unit.single("Service", "ExecStart") for name, unit in units().items()} == {
         name: f"/opt/holdfast/venv/bin/holdfast worker {name}" for name in NAMES
     }
     assert len({process.host_port for process in PROCESSES.values()}) == len(PROCESSES)
@@ -116,7 +116,7 @@ def test_hash_chain_is_exported_to_a_persistent_volume() -> None:
     unit = units()["relay"]
     service = compose()["services"]["relay"]
     relay = workloads()["relay"]
-    assert f"{variable}=/var/lib/{unit.one('Service', 'StateDirectory')}" in unit.all(
+    assert f"{variable}=/var/lib/{unit.single('Service', 'StateDirectory')}" in unit.all(
         "Service", "Environment"
     )
     assert f"chain:{service['environment'][variable]}" in service["volumes"]
@@ -132,7 +132,7 @@ def test_connector_has_one_replica_and_a_volume_for_payment_files() -> None:
     assert (bank.kind, bank.document["spec"]["replicas"]) == ("StatefulSet", 1)
     assert {"name": "kept", "mountPath": "/bank/kept"} in pod_of(bank)["containers"][0]["volumeMounts"]
     assert "kept" in [claim["metadata"]["name"] for claim in bank.document["spec"]["volumeClaimTemplates"]]
-    assert units()["bank"].one("Service", "StateDirectory") == units()["bank"].one("Service", "User")
+    assert units()["bank"].single("Service", "StateDirectory") == units()["bank"].single("Service", "User")
 
 
 @pytest.mark.parametrize("pool", NAMES)
@@ -146,7 +146,7 @@ def test_termination_grace_period_exceeds_the_longest_shutdown(pool: str) -> Non
         assert pause_seconds >= 5
     assert pod_of(deployment)["terminationGracePeriodSeconds"] > pause_seconds + LONGEST_END_SECONDS
     assert compose_seconds > LONGEST_END_SECONDS
-    assert int(units()[pool].one("Service", "TimeoutStopSec")) > LONGEST_END_SECONDS
+    assert int(units()[pool].single("Service", "TimeoutStopSec")) > LONGEST_END_SECONDS
     given = environment_of(pod_of(deployment)["containers"][0])["HOLDFAST_DRAIN_SECONDS"]
     assert float(str(given)) == Settings.model_fields["drain_seconds"].default
 
@@ -180,10 +180,10 @@ def test_probes_use_the_health_paths_and_the_metrics_port(pool: str) -> None:
 @pytest.mark.parametrize("pool", NAMES)
 def test_units_read_their_own_env_files_and_stay_down_if_misconfigured(pool: str) -> None:
     unit = units()[pool]
-    assert unit.one("Service", "RestartPreventExitStatus") == "2", "a wrong setting does not fix itself"
+    assert unit.single("Service", "RestartPreventExitStatus") == "2", "a wrong setting does not fix itself"
     assert unit.all("Service", "EnvironmentFile") == [
         "/etc/holdfast/settings.env",
         f"/etc/holdfast/{pool}.env",
         f"-/etc/holdfast/{pool}@%i.env",
     ]
-    assert unit.one("Install", "WantedBy") == "holdfast.target"
+    assert unit.single("Install", "WantedBy") == "holdfast.target"

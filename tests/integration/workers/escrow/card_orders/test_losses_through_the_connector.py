@@ -14,7 +14,7 @@ pytestmark = pytest.mark.release
 __all__ = ["bank", "environment"]
 
 
-def test_each_seller_is_paid_only_for_items_that_the_buyer_kept(set_up, harness, bank):
+def test_each_seller_is_paid_only_for_items_that_the_buyer_kept(cli, harness, bank):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000)
     shop.command(AddProvider(name=shop.provider, shop=shop.id, format="stripe", payer_account=STRIPE))
     disputed, refunded, short = carts = [

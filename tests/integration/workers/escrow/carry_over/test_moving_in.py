@@ -62,21 +62,21 @@ class MovingShop(HandlerShop):
 
 
 @pytest.fixture
-def shop(set_up, make_harness):
+def shop(cli, make_harness):
     shop = MovingShop(make_harness(ScriptedBank(submit=[SETTLED])), fee_bps=1_000)
     yield shop
     assert find_violations(shop.harness.engine) == {}
     assert_books_agree(shop.harness.engine, shop.id)
 
 
-def test_carry_over_credits_each_seller_once_and_the_shop_nothing(set_up, shop, tmp_path):
+def test_carry_over_credits_each_seller_once_and_the_shop_nothing(cli, shop, tmp_path):
     entry = shop.entry(130_050, "MOVE IN")
     file = tmp_path / "balances.csv"
     file.write_text(shop.list_of(ann="1.200,50", bob="100"))
     command = ("shop", "carry-over", shop.id, "sim", entry, "--file", str(file))
-    assert set_up(*command, *BY_TWO[:4]).exit_code == 2
-    assert "1300.50 CNY" in set_up(*command, *BY_TWO).out
-    assert set_up(*command, *BY_TWO, "--json").json["again"] is True
+    assert cli(*command, *BY_TWO[:4]).exit_code == 2
+    assert "1300.50 CNY" in cli(*command, *BY_TWO).out
+    assert cli(*command, *BY_TWO, "--json").json["again"] is True
     assert shop.carry_over(entry, bob="100.00", ann="1200.5")["again"] is True
     with pytest.raises(CommandFailed, match="another list, which differs for seller ann"):
         shop.carry_over(entry, ann="100", bob="1200.50")
@@ -92,7 +92,7 @@ def test_carry_over_credits_each_seller_once_and_the_shop_nothing(set_up, shop, 
     assert credited == {"ann": (120_050, True), "bob": (10_000, True)}
     with shop.harness.engine.connect() as connection:
         assert "MOVE IN" not in {credit.bank_reference for credit in find_open_credits(connection)}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 @pytest.mark.parametrize("enrols_first", [False, True])
@@ -107,7 +107,7 @@ def test_carried_over_seller_is_paid_after_the_enrolments_cooling_off(shop, enro
     assert [transfer.amount_minor for transfer in shop.harness.bank.submitted] == [10_000]
 
 
-def test_carry_over_repays_debt_first_and_is_reported_separately(set_up, shop):
+def test_carry_over_repays_debt_first_and_is_reported_separately(cli, shop):
     shop.sell(ann=1_000, bob=1_000)
     shop.claw_back("ann", 3_900)
     shop.claw_back("bob", 3_900)
@@ -118,7 +118,7 @@ def test_carry_over_repays_debt_first_and_is_reported_separately(set_up, shop):
     assert shop.statement("bob")[2:] == [("debt_paid", 2_000)]
 
     totals = csv.DictReader(
-        set_up("report", "sellers", "--shop", shop.id, "--year", str(today().year)).out.splitlines()
+        cli("report", "sellers", "--shop", shop.id, "--year", str(today().year)).out.splitlines()
     )
     assert [
         [row[name] for name in ("seller", "orders", "gross", "credits", "carried_over")] for row in totals
@@ -126,12 +126,12 @@ def test_carry_over_repays_debt_first_and_is_reported_separately(set_up, shop):
         ["ann", "1", "10.00", "0.00", "50.00"],
         ["bob", "1", "10.00", "0.00", "20.00"],
     ]
-    journal = csv.DictReader(set_up("report", "journal", "--shop", shop.id).out.splitlines())
+    journal = csv.DictReader(cli("report", "journal", "--shop", shop.id).out.splitlines())
     carried = {(row["seller"], row["credit_id"]) for row in journal if row["kind"] == "carried_over"}
     assert carried == {
         (seller, row.data["credit_id"]) for seller, row in shop.events("credit.accepted").items()
     }
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
@@ -189,7 +189,7 @@ def test_erased_seller_in_the_list_is_refused_with_the_line_number(shop):
     assert shop.has("ann") == 0
 
 
-def test_check_command_reports_doubtful_rows_before_any_transfer(set_up, shop, tmp_path):
+def test_check_command_reports_doubtful_rows_before_any_transfer(cli, shop, tmp_path):
     shop.order(splits={"0123": 100, "00124": 100, "1000": 100})
     shop.enrol("0007", "gone")
     shop.command(EraseSeller(shop=shop.id, seller="gone", why="x"))
@@ -199,7 +199,7 @@ def test_check_command_reports_doubtful_rows_before_any_transfer(set_up, shop, t
     def check(*sellers, options=(), **amounts):
         file = tmp_path / "balances.csv"
         file.write_text(shop.list_of(**dict.fromkeys(sellers, "1,50"), **amounts))
-        return set_up("shop", "check-carry-over", shop.id, "--file", str(file), *options)
+        return cli("shop", "check-carry-over", shop.id, "--file", str(file), *options)
 
     damaged = check("123", "124", "7", "500", "9", "1000", options=["--json"])
     assert (damaged.exit_code, damaged.json["known"], damaged.json["amount"]) == (1, 1, 900)
@@ -313,11 +313,11 @@ def test_concurrent_carry_overs_book_once(shop):
 
 
 @pytest.mark.parametrize(("currency", "days"), [("SEK", -2), ("DKK", 0), ("PLN", 1)])
-def test_carried_over_money_is_safeguarded_and_its_reversal_is_a_shortfall(set_up, shop, currency, days):
+def test_carried_over_money_is_safeguarded_and_its_reversal_is_a_shortfall(cli, shop, currency, days):
     """The bank's day is before, on or after the day of the carry-over."""
     shop.currency = currency
     day = today() + timedelta(days)
-    account = an_account(set_up, shop.harness, currency)
+    account = an_account(cli, shop.harness, currency)
 
     def bank_day(day, opening, amount, **more):
         on_statement = {"account": account, "statement_id": fresh("st")}
@@ -327,8 +327,8 @@ def test_carried_over_money_is_safeguarded_and_its_reversal_is_a_shortfall(set_u
         return entry
 
     def surplus(day):
-        assert reconciled(set_up, account, "--day", str(day))
-        return safeguarded(set_up, currency, "--day", str(day))["difference"]
+        assert reconciled(cli, account, "--day", str(day))
+        return safeguarded(cli, currency, "--day", str(day))["difference"]
 
     entry = bank_day(day, 0, 10_000)
     shop.carry_over(entry, ann="60", bob="40")
@@ -343,4 +343,4 @@ def test_carried_over_money_is_safeguarded_and_its_reversal_is_a_shortfall(set_u
     assert surplus(day + timedelta(2)) == 0
     assert shop.has("ann") == 6_000
     assert shop.has("bob") == 4_000
-    books_are_right(set_up)
+    books_are_right(cli)

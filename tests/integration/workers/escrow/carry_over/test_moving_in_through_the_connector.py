@@ -22,7 +22,7 @@ def harness(make_harness):
     return make_harness(ScriptedBank(submit=[SETTLED]))
 
 
-def test_five_thousand_sellers_are_carried_over_and_one_is_paid(set_up, harness, bank, tmp_path):
+def test_five_thousand_sellers_are_carried_over_and_one_is_paid(cli, harness, bank, tmp_path):
     shop = HandlerShop(harness, currency="EUR")
     file = tmp_path / "balances.csv"
     owed = {f"s-{number}": 37 * number for number in range(1, 5_001)}
@@ -32,14 +32,14 @@ def test_five_thousand_sellers_are_carried_over_and_one_is_paid(set_up, harness,
 
     def all_agree(**balances):
         assert shop.balances() == balances
-        assert safeguarded(set_up, "EUR")["difference"] == 0
+        assert safeguarded(cli, "EUR")["difference"] == 0
         assert shop.surplus() == 0
         assert_books_agree(harness.engine, shop.id)
-        books_are_right(set_up)
+        books_are_right(cli)
 
     entry = bank.statements(0, total, "Balances of our sellers", iso.BUYERS)
     all_agree()
-    ran = set_up("shop", "carry-over", shop.id, "sim", entry, "--file", str(file), *BY_TWO)
+    ran = cli("shop", "carry-over", shop.id, "sim", entry, "--file", str(file), *BY_TWO)
     assert ran.exit_code == 0, ran.err
     all_agree(available=total, bank_cash=-total)
     balances = "SELECT seller_id, available_minor FROM available_balances WHERE shop_id = :shop"

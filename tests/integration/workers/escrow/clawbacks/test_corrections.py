@@ -101,8 +101,8 @@ class Shop(CardShop):
 
 
 @pytest.fixture
-def open_shop(set_up, make_harness, tmp_path):
-    return lambda currency, **bank: Shop(set_up, make_harness(ScriptedBank(**bank)), currency, tmp_path)
+def open_shop(cli, make_harness, tmp_path):
+    return lambda currency, **bank: Shop(cli, make_harness(ScriptedBank(**bank)), currency, tmp_path)
 
 
 def test_moving_money_between_sellers_does_not_spend_the_card_deposit(open_shop):

@@ -107,8 +107,8 @@ def test_a_refund_of_several_sellers_is_all_or_nothing(harness: Harness) -> None
     [emitted] = harness.send_buyer_requests(refund_requested(shop, order, {"a": 6_000, "b": 4_001}))
     assert emitted.data["reason"] == "not_refundable"
     assert refunded_of(harness, order, "a") == 0
-    told_ = harness.send_buyer_requests(refund_requested(shop, order, {"a": 6_000, "b": 1_000}))
-    assert types(told_) == ["hold.refunded", "hold.refunded", "refund.accepted", "refund.settled"]
+    emitted = harness.send_buyer_requests(refund_requested(shop, order, {"a": 6_000, "b": 1_000}))
+    assert types(emitted) == ["hold.refunded", "hold.refunded", "refund.accepted", "refund.settled"]
     assert [state_of(harness, order, seller) for seller in TWO_SELLERS] == ["refunded", "held"]
 
 

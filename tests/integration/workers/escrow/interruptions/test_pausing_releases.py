@@ -11,68 +11,68 @@ from workers.escrow.interruptions.store import record_outage
 WHY = ("--why", "its site is down")
 
 
-def test_pause_and_its_delay_appear_in_status_trace_and_doctor(set_up, harness):
+def test_pause_and_its_delay_appear_in_status_trace_and_doctor(cli, harness):
     shop = harness.a_shop()
     order = held_order(harness, shop)
     trace = ("trace", "--shop", shop, "--order", order["order_id"])
 
     def read_doctor():
-        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        [line] = [line for line in cli("doctor").out.splitlines() if " releases  " in line]
         return line
 
     assert "not paused or delayed" in read_doctor()
-    assert set_up("releases", "pause", "--shop", "nobody", *WHY).exit_code == 1
-    assert set_up("releases", "pause", "--shop", shop, *WHY, "--json").json["was_paused"] is False
-    assert "already" in set_up("releases", "pause", "--shop", shop, *WHY).out
+    assert cli("releases", "pause", "--shop", "nobody", *WHY).exit_code == 1
+    assert cli("releases", "pause", "--shop", shop, *WHY, "--json").json["was_paused"] is False
+    assert "already" in cli("releases", "pause", "--shop", shop, *WHY).out
     assert released_now(harness, shop, order) == []
-    assert "it waits: releases are paused" in set_up(*trace).out
+    assert "it waits: releases are paused" in cli(*trace).out
     assert f"{shop}: paused since" in read_doctor()
-    assert "its site is down" in set_up("releases", "status").out
+    assert "its site is down" in cli("releases", "status").out
 
-    assert "were not paused" in set_up("releases", "resume", *WHY).out
-    resumed = set_up("releases", "resume", "--shop", shop, *WHY, "--json").json
+    assert "were not paused" in cli("releases", "resume", *WHY).out
+    resumed = cli("releases", "resume", "--shop", shop, *WHY, "--json").json
     assert resumed["due_holds"] == 1
-    traced = set_up(*trace, "--json").json
+    traced = cli(*trace, "--json").json
     assert (traced["why"], traced["delayed_by"]) == ("period", "pause")
-    [shown] = set_up("releases", "status", "--json").json
+    [shown] = cli("releases", "status", "--json").json
     assert traced["delayed_until"] == shown["waits_until"] == resumed["waits_until"]
     assert f"{shop}: delayed until" in read_doctor()
     assert [row[1] for row in actions_on(harness, shop)] == ["releases_paused", "releases_resumed"]
 
 
-def test_status_and_doctor_show_the_total_delay_from_repeated_relay_restarts(set_up, harness):
+def test_status_and_doctor_show_the_total_delay_from_repeated_relay_restarts(cli, harness):
     with harness.engine.begin() as connection:
         now = read_now(connection)
         for hours in (1, 2, 3):
             record_outage(connection, now - timedelta(hours=hours), now - timedelta(hours=hours - 1))
     try:
-        assert "total delay 4:00:00, by 3 outages" in set_up("releases", "status").out
-        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        assert "total delay 4:00:00, by 3 outages" in cli("releases", "status").out
+        [line] = [line for line in cli("doctor").out.splitlines() if " releases  " in line]
         assert line.split()[:5] == ["warning", "releases", "total", "delay", "4:00:00,"]
     finally:
         harness.execute("DELETE FROM outages")
 
 
-def test_doctor_names_the_setting_while_relays_cannot_reach_the_api(set_up, harness):
+def test_doctor_names_the_setting_while_relays_cannot_reach_the_api(cli, harness):
     with harness.engine.begin() as connection:
         record_check(
             connection, started_at=read_now(connection) - timedelta(seconds=10), problem="status 502"
         )
     try:
-        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        [line] = [line for line in cli("doctor").out.splitlines() if " releases  " in line]
         assert line.startswith("warning")
         assert "relays cannot reach the API (status 502)" in line
-        assert "HOLDFAST_API_CHECK_URL" in set_up("doctor").out
+        assert "HOLDFAST_API_CHECK_URL" in cli("doctor").out
     finally:
         harness.execute("DELETE FROM outages")
         harness.execute("DELETE FROM api_check")
 
 
-def test_doctor_reports_an_api_check_that_no_relay_continues(set_up, harness):
+def test_doctor_reports_an_api_check_that_no_relay_continues(cli, harness):
     harness.execute(
         "INSERT INTO api_check VALUES (true, now() - interval '1 hour', now() - interval '1 hour')"
     )
     try:
-        assert "they wait for a check of the API" in set_up("doctor").out
+        assert "they wait for a check of the API" in cli("doctor").out
     finally:
         harness.execute("DELETE FROM api_check")

@@ -24,11 +24,11 @@ def cancelled_order(shop):
     return order
 
 
-def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, harness, bank):
+def test_a_month_reconciles_with_at_most_one_approval_per_settlement(cli, harness, bank):
     shop = CardShop(harness, currency="EUR")
     shop.command(AddProvider(name=shop.provider, shop=shop.id, format="stripe", payer_account=STRIPE))
     deposit = bank.statements(0, 30_000, "deposit", iso.BUYERS)
-    assert set_up("shop", "deposit", "sim", deposit, "--shop", shop.id, *BY_TWO).exit_code == 0
+    assert cli("shop", "deposit", "sim", deposit, "--shop", shop.id, *BY_TWO).exit_code == 0
     earlier = {"provider_reference": "pi_before"}
     sold = []
     shops_own = []
@@ -46,10 +46,10 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         assert "provider_deduction" not in {shop.why(order) for order in sold}
         assert 0 not in shop.credited(*sold), "no order waits for the approval"
         if any(order is earlier for _, order, *_ in rows):
-            ran = set_up("provider", "resolve", shop.provider, name, "--all", "--to-shop", *BY_TWO)
+            ran = cli("provider", "resolve", shop.provider, name, "--all", "--to-shop", *BY_TWO)
             assert ran.exit_code == 0, ran.err
             harness.relay()
-        ran = set_up("reconcile", "--account", iso.OURS, "--day", str(bank.start + timedelta(day)), "--json")
+        ran = cli("reconcile", "--account", iso.OURS, "--day", str(bank.start + timedelta(day)), "--json")
         assert ran.exit_code == 0, ran.out
         assert (ran.json["closing"], ran.json["difference"], ran.json["in_transit"]) == (bank.balance, 0, [])
 
@@ -72,8 +72,8 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
     payout("po_3", 21, *returned)
     payout("po_4", 30, *sales(2), ("refund", sold[1], -500, 0), ("refund_failure", sold[1], 500, 0))
 
-    assert set_up("reconcile", "--full").exit_code == 0
-    assert [settlement["state"] for settlement in set_up("provider", "settlements", "--json").json] == [
+    assert cli("reconcile", "--full").exit_code == 0
+    assert [settlement["state"] for settlement in cli("provider", "settlements", "--json").json] == [
         "booked"
     ] * 4
     assert shop.balances() == {
@@ -81,5 +81,5 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         "held": 10 * 10_000 - 3_000,
         "fees": 30_000 + sum(shops_own),
     }
-    assert safeguarded(set_up, "EUR")["difference"] == 0
+    assert safeguarded(cli, "EUR")["difference"] == 0
     assert audit_findings(harness.engine) == {}

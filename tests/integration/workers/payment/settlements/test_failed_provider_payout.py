@@ -12,7 +12,7 @@ pytestmark = pytest.mark.release
 __all__ = ["bank", "environment"]
 
 
-def test_documented_steps_for_a_failed_payout_need_no_deposit(set_up, harness, bank):
+def test_documented_steps_for_a_failed_payout_need_no_deposit(cli, harness, bank):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000)
     shop.command(AddProvider(name=shop.provider, shop=shop.id, format="stripe", payer_account=STRIPE))
     order = shop.order()
@@ -24,13 +24,13 @@ def test_documented_steps_for_a_failed_payout_need_no_deposit(set_up, harness, b
     bank.statements(0, 9_800, "STRIPE", STRIPE)
     report("po_repeat", ("payout_reversal", {}, 9_800, 0))
     for step, *options in (("match", "--from-shop"), ("resolve", "--all", "--to-shop")):
-        ran = set_up.approved("provider", step, shop.provider, "po_repeat", *options, "--why", "a repeat")
+        ran = cli.approved("provider", step, shop.provider, "po_repeat", *options, "--why", "a repeat")
         assert ran.exit_code == 0, ran.err
         harness.relay()
         assert shop.surplus() == 0
     shop.release(order)
     shop.scan()
-    settlements = set_up("provider", "settlements", "--shop", shop.id, "--json").json
+    settlements = cli("provider", "settlements", "--shop", shop.id, "--json").json
     assert [settlement["state"] for settlement in settlements] == ["booked", "booked"]
     assert shop.balances() == {"bank_cash": -9_800, "available": 9_000, "fees": 800}
     assert shop.surplus() == 0

@@ -7,8 +7,8 @@ from tests.workflow_support.events import fresh, refund_requested, statement_clo
 from workers.query.monitoring.gauges import read_gauges
 
 
-def test_provider_commands_take_a_new_shop_from_report_to_funded_orders(set_up, harness):
-    account = an_account(set_up, harness, "CHF")
+def test_provider_commands_take_a_new_shop_from_report_to_funded_orders(cli, harness):
+    account = an_account(cli, harness, "CHF")
     on_entries = {"account": account, "statement_id": fresh("st")}
     shop = CardShop(harness, currency="CHF", on_entries=on_entries)
     paid = shop.order()
@@ -21,32 +21,32 @@ def test_provider_commands_take_a_new_shop_from_report_to_funded_orders(set_up, 
     harness.send_bank_events(statement_closed(closed))
 
     def run(*arguments):
-        ran = set_up(*arguments, *BY_TWO)
+        ran = cli(*arguments, *BY_TWO)
         assert ran.exit_code == 0, ran.err
         harness.relay()
-        reconciled = set_up("reconcile", "--account", account, "--json").json
+        reconciled = cli("reconcile", "--account", account, "--json").json
         assert (reconciled["difference"], reconciled["in_transit"]) == (0, [])
-        found = safeguarded(set_up, "CHF")
+        found = safeguarded(cli, "CHF")
         assert found["difference"] == 0
         return {name: minor for name, minor in found["by"].items() if minor}
 
-    assert [settlement["state"] for settlement in set_up("provider", "settlements", "--json").json] == [
+    assert [settlement["state"] for settlement in cli("provider", "settlements", "--json").json] == [
         "unmatched"
     ]
-    wrong = set_up("provider", "match", shop.provider, settlement, deposit, *BY_TWO)
+    wrong = cli("provider", "match", shop.provider, settlement, deposit, *BY_TWO)
     assert wrong.exit_code == 1
     assert "the entry is 4.00 CHF" in wrong.err
     assert run("provider", "match", shop.provider, settlement, credit) == {
         "suspense": 10_200,
         "clearing": 9_800,
     }
-    assert [row["why"] for row in set_up("provider", "lines", "--json").json] == ["suspense", "provider_fee"]
-    assert "typo" in set_up("provider", "lines").out
-    assert "typo" in set_up("suspense", "list").out
-    assert paid["order_id"] in set_up("order", "list", shop.id, "--waits-for", "provider_fee").out
-    assert "provider's fees" in set_up("trace", "--shop", shop.id, "--order", paid["order_id"]).out
+    assert [row["why"] for row in cli("provider", "lines", "--json").json] == ["suspense", "provider_fee"]
+    assert "typo" in cli("provider", "lines").out
+    assert "typo" in cli("suspense", "list").out
+    assert paid["order_id"] in cli("order", "list", shop.id, "--waits-for", "provider_fee").out
+    assert "provider's fees" in cli("trace", "--shop", shop.id, "--order", paid["order_id"]).out
 
-    alone = set_up("shop", "deposit", "sim", deposit, "--shop", shop.id)
+    alone = cli("shop", "deposit", "sim", deposit, "--shop", shop.id)
     assert alone.exit_code != 0
     assert "two operators" in alone.err
     assert run("shop", "deposit", "sim", deposit, "--shop", shop.id) == {
@@ -54,27 +54,27 @@ def test_provider_commands_take_a_new_shop_from_report_to_funded_orders(set_up, 
         "held": 10_000,
         "shops": 200,
     }
-    assert set_up("shop", "deposit", "sim", deposit, "--shop", shop.id, *BY_TWO).exit_code == 1
+    assert cli("shop", "deposit", "sim", deposit, "--shop", shop.id, *BY_TWO).exit_code == 1
     resolve = ("provider", "resolve", shop.provider, settlement, lines[1]["line_id"])
     assert run(*resolve, "--order", misnamed["order_id"]) == {"held": 20_000}
-    assert "booked" in set_up("provider", "settlements", "--shop", shop.id).out
+    assert "booked" in cli("provider", "settlements", "--shop", shop.id).out
 
 
-def test_a_provider_belongs_to_one_shop(set_up, harness):
+def test_a_provider_belongs_to_one_shop(cli, harness):
     shop = harness.a_shop()
     other = harness.a_shop()
     name = fresh("psp")
     add = ("provider", "add", name, "--format", "stripe", "--shop")
-    assert "mistyped" in set_up(*add, shop, "--payer-account", "DE03120300000000202051").err
-    assert set_up(*add, shop, "--payer-account", "de02 1203 0000 0000 2020 51").exit_code == 0
-    assert set_up(*add, shop).exit_code == 0
-    assert f"belongs to shop {shop}" in set_up(*add, other).err
-    [listed] = set_up("provider", "list", "--shop", shop, "--json").json
+    assert "mistyped" in cli(*add, shop, "--payer-account", "DE03120300000000202051").err
+    assert cli(*add, shop, "--payer-account", "de02 1203 0000 0000 2020 51").exit_code == 0
+    assert cli(*add, shop).exit_code == 0
+    assert f"belongs to shop {shop}" in cli(*add, other).err
+    [listed] = cli("provider", "list", "--shop", shop, "--json").json
     assert (listed["format"], listed["payer_account"]) == ("stripe", "DE02120300000000202051")
-    assert name in set_up("provider", "list").out
+    assert name in cli("provider", "list").out
 
 
-def test_unreported_card_refund_is_overdue_until_two_operators_settle_it(set_up, harness):
+def test_unreported_card_refund_is_overdue_until_two_operators_settle_it(cli, harness):
     def overdue():
         with harness.engine.connect() as connection:
             [gauge] = [
@@ -89,19 +89,19 @@ def test_unreported_card_refund_is_overdue_until_two_operators_settle_it(set_up,
     harness.execute("UPDATE refunds SET requested_at = requested_at - interval '15 days'")
     assert overdue()["refunds"] == 1
     settle = ("refund", "settle", "--shop", shop.id, "--refund", "r-1")
-    alone = set_up(*settle, "--why", "repaid in cash", "--operator", "ada")
+    alone = cli(*settle, "--why", "repaid in cash", "--operator", "ada")
     assert alone.exit_code != 0
     assert "two operators" in alone.err
-    assert set_up(*settle, *BY_TWO).exit_code == 0
+    assert cli(*settle, *BY_TWO).exit_code == 0
     assert (overdue()["refunds"], shop.balances()["fees"]) == (0, 100)
 
 
-def test_settlements_that_offset_each_other_are_matched_without_an_entry(set_up, harness):
+def test_settlements_that_offset_each_other_are_matched_without_an_entry(cli, harness):
     shop = CardShop(harness)
     shop.deposit(100)
     negative = shop.report(line("fee", gross=-100))
     positive = shop.report(line("payment", order := shop.order(100)))
-    ran = set_up("provider", "match", shop.provider, positive, *BY_TWO)
+    ran = cli("provider", "match", shop.provider, positive, *BY_TWO)
     assert ran.exit_code == 0
     assert negative in ran.out
     assert "offset each other" in ran.out

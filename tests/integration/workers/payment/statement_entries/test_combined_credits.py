@@ -21,18 +21,18 @@ OrderWith = Callable[..., Order]
 
 
 @pytest.fixture
-def order_with(set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]) -> Iterator[OrderWith]:
+def order_with(cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness]) -> Iterator[OrderWith]:
     """Return a function that opens an order with such a bank; afterwards every invariant holds."""
     opened: list[Order] = []
 
     def open_order(*submit: TransferAnswer, find: TransferAnswer = NO_ANSWER) -> Order:
         bank = ScriptedBank(submit=submit or (SETTLED,), find=[find])
-        opened.append(Order(set_up, bank, make_harness(bank)))
+        opened.append(Order(cli, bank, make_harness(bank)))
         return opened[-1]
 
     yield open_order
     assert find_violations(opened[-1].harness.engine) == {}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_several_credits_confirm_one_order_once(order_with: OrderWith) -> None:

@@ -28,11 +28,11 @@ HarnessFactory = Callable[[ScriptedBank], Harness]
 
 
 @pytest.fixture
-def send_back(set_up: Holdfast, harness: Harness) -> Iterator[Callable[..., Ran]]:
+def send_back(cli: Holdfast, harness: Harness) -> Iterator[Callable[..., Ran]]:
     """Return the command; afterwards every invariant holds."""
-    yield partial(set_up, "suspense", "return", "sim")
+    yield partial(cli, "suspense", "return", "sim")
     assert find_violations(harness.engine) == {}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def a_credit(harness: Harness, **changes: Any) -> tuple[dict[str, Any], dict[str, Any]]:

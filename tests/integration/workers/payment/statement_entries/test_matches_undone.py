@@ -26,11 +26,11 @@ BY_TWO = ("--why", "another buyer's", "--operator", "ada", "--second-operator", 
 
 
 @pytest.fixture
-def undo(set_up: Holdfast, harness: Harness) -> Iterator[Callable[..., Ran]]:
+def undo(cli: Holdfast, harness: Harness) -> Iterator[Callable[..., Ran]]:
     """Return the command; afterwards every invariant holds."""
-    yield partial(set_up, "suspense", "undo", "sim")
+    yield partial(cli, "suspense", "undo", "sim")
     assert find_violations(harness.engine) == {}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def a_paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
@@ -42,7 +42,7 @@ def a_paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
 
 
 def test_unmatched_credit_can_be_assigned_to_the_right_order(
-    set_up: Holdfast, undo: Callable[..., Ran], harness: Harness
+    cli: Holdfast, undo: Callable[..., Ran], harness: Harness
 ) -> None:
     shop = harness.a_shop()
     order, line = a_paid_order(harness, shop)
@@ -59,12 +59,12 @@ def test_unmatched_credit_can_be_assigned_to_the_right_order(
     unfunded = next(event.data for event in reversed(harness.emitted) if event.type == "order.unfunded")
     assert (unfunded["remaining"], unfunded["reason"]) == (0, "match_undone")
     named = ("--shop", shop, "--order", other["order_id"])
-    assert set_up("suspense", "assign", "sim", line, *named, *BY_TWO).exit_code == 0
+    assert cli("suspense", "assign", "sim", line, *named, *BY_TWO).exit_code == 0
     harness.pass_protection(shop, other["order_id"])
     harness.relay()
     harness.fire_timers()
     assert balance(harness.engine, shop, "s-1")["available"] == 10_000
-    journal = set_up("report", "journal", "--shop", shop, "--json").json
+    journal = cli("report", "journal", "--shop", shop, "--json").json
     assert sorted(
         (row["kind"], row["order_id"]) for row in journal if "funded" in row["kind"] and row["debit"]
     ) == sorted(
@@ -76,7 +76,7 @@ def test_unmatched_credit_can_be_assigned_to_the_right_order(
     )
     # Each order's trace has the postings and events of its own match, and how the first was undone.
     for data, undone in ((order, 1), (other, 0)):
-        emitted = set_up("trace", "--shop", shop, "--order", data["order_id"], "--json").json
+        emitted = cli("trace", "--shop", shop, "--order", data["order_id"], "--json").json
         kinds = [entry["kind"] for entry in emitted["entries"]]
         assert kinds.count("payment_funded") == 1
         assert kinds.count("payment_unfunded") == undone

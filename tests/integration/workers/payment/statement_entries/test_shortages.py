@@ -73,10 +73,10 @@ class Shop(HandlerShop):
 
 
 @pytest.fixture
-def shop(set_up: Holdfast, harness: Harness, topology: None) -> Iterator[Shop]:
-    yield Shop(set_up, harness)
+def shop(cli: Holdfast, harness: Harness, topology: None) -> Iterator[Shop]:
+    yield Shop(cli, harness)
     assert find_violations(harness.engine) == {}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def types(emitted: list[EmittedEvent]) -> list[str]:
@@ -363,7 +363,7 @@ def in_suspense(shop: Shop, line: str) -> list[int]:
 
 
 def test_surplus_stays_in_suspense_and_is_returned_separately(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
 ) -> None:
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
     shop.harness = make_harness(bank)
@@ -374,9 +374,9 @@ def test_surplus_stays_in_suspense_and_is_returned_separately(
         assert in_suspense(shop, line) == left
         # The bank refuses the first return, so the surplus is in suspense again.
         if left:
-            assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
+            assert cli("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
             shop.harness.relay()
-    assert set_up("suspense", "return", "sim", line, *BY_TWO, "--json").json["again"] is True
+    assert cli("suspense", "return", "sim", line, *BY_TWO, "--json").json["again"] is True
     # The order's own money goes back as it would of any other.
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
     assert [transfer.amount_minor for transfer in bank.submitted] == [1_000, 1_000, 10_000]
@@ -399,32 +399,32 @@ def test_reversal_takes_the_surplus_before_the_orders_money(
     assert in_suspense(shop, line) == suspended
 
 
-def test_undoing_a_match_frees_the_whole_credit_including_its_surplus(set_up: Holdfast, shop: Shop) -> None:
+def test_undoing_a_match_frees_the_whole_credit_including_its_surplus(cli: Holdfast, shop: Shop) -> None:
     _, line = a_surplus(shop)
-    assert set_up("suspense", "undo", "sim", line, *BY_TWO).exit_code == 0
+    assert cli("suspense", "undo", "sim", line, *BY_TWO).exit_code == 0
     assert in_suspense(shop, line) == [11_000]
     right = order_data(splits={"s-1": 11_000})
     shop.report_order(right)
     named = ("--shop", shop.id, "--order", right["order_id"])
-    assert set_up("suspense", "assign", "sim", line, *named, *BY_TWO).exit_code == 0
+    assert cli("suspense", "assign", "sim", line, *named, *BY_TWO).exit_code == 0
     assert in_suspense(shop, line) == []
 
 
 def test_full_recall_after_the_surplus_was_returned_needs_two_operators(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
 ) -> None:
     """The payer gets the surplus twice, at the operator's cost. The order loses only its own amount."""
     bank = ScriptedBank(submit=[SETTLED])
     shop.harness = make_harness(bank)
     order, line = a_surplus(shop)
-    assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
+    assert cli("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
     shop.harness.relay()
     ran = []
     for amount in (11_001, 11_000):
         debit = debit_data(order, amount=amount, statement_line=fresh("debit"), takes_back=line)
         assert shop.harness.send_bank_events(bank_debited(debit)) == []
         named = (debit["statement_line"], "--takes-back", line)
-        ran.append(set_up("suspense", "debit", "sim", *named, *BY_TWO, "--json"))
+        ran.append(cli("suspense", "debit", "sim", *named, *BY_TWO, "--json"))
     assert ran[0].exit_code == 1
     assert "the credit was 110.00 CNY" in ran[0].err
     assert (ran[1].exit_code, ran[1].json["cost"]) == (0, 1_000), ran[1].err
@@ -434,7 +434,7 @@ def test_full_recall_after_the_surplus_was_returned_needs_two_operators(
     assert [(data["amount"], data["remaining"]) for data in of_order] == [(10_000, 0)]
     assert in_suspense(shop, line) == []
     assert in_suspense(shop, debit["statement_line"]) == []
-    books_are_right(set_up)
+    books_are_right(cli)
     # The payer's bank did not take the surplus after all.
     bank.sends_back(bank.submitted[0].end_to_end_id)
     shop.harness.collect_returns()
@@ -442,7 +442,7 @@ def test_full_recall_after_the_surplus_was_returned_needs_two_operators(
 
 
 def test_surplus_return_settled_after_an_undo_leaves_the_remainder_in_suspense(
-    set_up: Holdfast,
+    cli: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     shop: Shop,
     monkeypatch: pytest.MonkeyPatch,
@@ -451,28 +451,28 @@ def test_surplus_return_settled_after_an_undo_leaves_the_remainder_in_suspense(
     bank = ScriptedBank(submit=[NO_ANSWER, SETTLED], find=[SETTLED])
     shop.harness = make_harness(bank)
     _, line = a_surplus(shop)
-    assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
+    assert cli("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
     shop.harness.relay()
     shop.harness.delayed.clear()
     shop.harness.execute("UPDATE credit_returns SET sent_at = sent_at - interval '1 minute'")
-    ended = set_up("suspense", "end", "sim", line, "--not-made", "--evidence", "letter 4711", *BY_TWO[2:])
+    ended = cli("suspense", "end", "sim", line, "--not-made", "--evidence", "letter 4711", *BY_TWO[2:])
     assert ended.exit_code == 0, ended.err
-    assert set_up("suspense", "undo", "sim", line, *BY_TWO).exit_code == 0
+    assert cli("suspense", "undo", "sim", line, *BY_TWO).exit_code == 0
     assert in_suspense(shop, line) == [11_000]
     ask_about_ended(shop.harness)
     assert in_suspense(shop, line) == [10_000]
-    books_are_right(set_up)
-    refused = set_up("book", "write-off", "sim", line, *BY_TWO)
+    books_are_right(cli)
+    refused = cli("book", "write-off", "sim", line, *BY_TWO)
     assert refused.exit_code == 1, refused.err
     assert "partly returned" in refused.err, refused.err
-    assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
+    assert cli("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
     shop.harness.relay()
     assert [transfer.amount_minor for transfer in bank.submitted] == [1_000, 10_000]
     assert in_suspense(shop, line) == []
-    books_are_right(set_up)
+    books_are_right(cli)
     # Either may come back, whichever went first.
     for sent, suspended in zip(bank.submitted, (1_000, 11_000), strict=True):
         bank.sends_back(sent.end_to_end_id)
         shop.harness.collect_returns()
         assert in_suspense(shop, line) == [suspended]
-        books_are_right(set_up)
+        books_are_right(cli)

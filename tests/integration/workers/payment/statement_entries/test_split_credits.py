@@ -91,9 +91,9 @@ class Books(HandlerShop):
 
 
 @pytest.fixture
-def books(set_up, make_harness):
+def books(cli, make_harness):
     bank = ScriptedBank(submit=[SETTLED])
-    books = Books(set_up, make_harness(bank), bank)
+    books = Books(cli, make_harness(bank), bank)
     yield books
     assert find_violations(books.harness.engine) == {}
 

@@ -52,12 +52,12 @@ class Payout:
 
 
 @pytest.fixture
-def payout(set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]) -> Iterator[Payout]:
+def payout(cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness]) -> Iterator[Payout]:
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
-    yield Payout(set_up, bank, harness)
+    yield Payout(cli, bank, harness)
     assert find_violations(harness.engine) == {}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 @pytest.mark.parametrize(("borne_by", "available"), [("house", 10_000), ("shop", 10_000), ("seller", 9_750)])

@@ -71,11 +71,11 @@ class Payout:
 
 
 @pytest.fixture
-def payout(set_up, make_harness):
+def payout(cli, make_harness):
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
-    yield Payout(set_up, harness)
+    yield Payout(cli, harness)
     assert find_violations(harness.engine) == {}
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_credit_with_a_shortened_id_is_suggested_and_returns_the_payout_once(payout):

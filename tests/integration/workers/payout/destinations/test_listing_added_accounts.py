@@ -3,11 +3,11 @@
 from tests.workflow_support.events import DESTINATION, fresh
 
 
-def test_added_account_is_listed_masked_with_its_seller(set_up, harness, platform):
+def test_added_account_is_listed_masked_with_its_seller(cli, harness, platform):
     seller = fresh("s")
     harness.send_seller_requests(platform.enrols(seller, destination_id="main"))
 
-    listed = set_up("seller", "destination", "list", platform.shop, "--since", "2020-01-01", "--json")
+    listed = cli("seller", "destination", "list", platform.shop, "--since", "2020-01-01", "--json")
 
     [account] = listed.json
     assert account["seller"] == seller
@@ -20,9 +20,9 @@ def test_added_account_is_listed_masked_with_its_seller(set_up, harness, platfor
     assert account["frozen"] is False
 
 
-def test_account_added_before_the_given_time_is_not_listed(set_up, harness, platform):
+def test_account_added_before_the_given_time_is_not_listed(cli, harness, platform):
     harness.send_seller_requests(platform.enrols(fresh("s")))
 
-    listed = set_up("seller", "destination", "list", platform.shop, "--since", "2100-01-01", "--json")
+    listed = cli("seller", "destination", "list", platform.shop, "--since", "2100-01-01", "--json")
 
     assert listed.json == []

@@ -30,11 +30,11 @@ Reset = Callable[..., Ran]
 
 
 @pytest.fixture
-def reset(set_up: Holdfast, platform: SellersPlatform, seller: str) -> Reset:
+def reset(cli: Holdfast, platform: SellersPlatform, seller: str) -> Reset:
     """Return a function that runs `seller reset-password` for this seller as the given operator."""
 
     def run_reset(by: str, *more: str) -> Ran:
-        return set_up(
+        return cli(
             "seller", "reset-password", platform.shop, seller, "--why", f"{by} called", "--by", by, *more
         )
 
@@ -117,12 +117,12 @@ def test_single_operator_cannot_open_a_reset_by_repeating_the_command(
     *,
     seller: str,
     request_id: str,
-    set_up: Holdfast,
+    cli: Holdfast,
     reset: Reset,
 ) -> None:
     for name in ("ada", "ada", " Ada "):
         assert reset(name, "--event", request_id).exit_code == 0
-    shown = set_up("seller", "show", platform.shop, seller, "--json").json
+    shown = cli("seller", "show", platform.shop, seller, "--json").json
     assert shown["password_reset_until"] is None
     assert [proposal["proposed_by"] for proposal in shown["password_resets_proposed"]] == ["ada"]
     assert (
@@ -208,7 +208,7 @@ def test_a_new_password_ends_the_reset(
 
 
 def test_reset_sends_pending_withdrawals_to_review_and_rejects_unchecked_ones(
-    set_up: Holdfast,
+    cli: Holdfast,
     harness: Harness,
     platform: SellersPlatform,
     *,
@@ -216,7 +216,7 @@ def test_reset_sends_pending_withdrawals_to_review_and_rejects_unchecked_ones(
     request_id: str,
     reset: Reset,
 ) -> None:
-    set_up("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "100")
+    cli("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "100")
     waiting = fresh("w")
     booked = fresh("w")
     harness.seller_withdraws(platform.withdraws(seller, 500, withdrawal_id=waiting))
@@ -232,7 +232,7 @@ def test_reset_sends_pending_withdrawals_to_review_and_rejects_unchecked_ones(
     }
     assert states == {waiting: ("pending", None), booked: ("rejected", "wrong_password")}
     for name in ("ada", "grace"):
-        set_up("withdrawal", "approve", platform.shop, waiting, "--why", "known", "--by", name)
+        cli("withdrawal", "approve", platform.shop, waiting, "--why", "known", "--by", name)
     assert harness.value("SELECT state FROM withdrawals WHERE withdrawal_id = :w", w=waiting) == "accepted", (
         "its password was right when it was asked for"
     )
@@ -282,10 +282,10 @@ def let_lapse(harness, seller, event_id):
 
 
 def test_expired_reset_leaves_no_valid_password_until_another_reset(
-    harness, platform, *, seller, open_reset_id, reset, set_up
+    harness, platform, *, seller, open_reset_id, reset, cli
 ):
     let_lapse(harness, seller, open_reset_id)
-    assert "no password works" in set_up("seller", "show", platform.shop, seller).out
+    assert "no password works" in cli("seller", "show", platform.shop, seller).out
     assert try_withdrawal(harness, platform, seller, PASSWORD) == REFUSED
     assert "nothing is changed" in reset("ada", "--cancel").out
     asks = [platform.enrols(seller, password=password) for password in (PASSWORD, NEW_PASSWORD)]

@@ -389,7 +389,7 @@ def test_held_password_change_stops_a_withdrawal_that_cools_off_during_the_repla
         send(harness, platform.changes_password(seller, old=NEW, new=THIRD))
         let_time_pass(harness, seller), let_time_pass(harness, other)
         harness.fire_timers("resume_withdrawal")
-        assert list(harness.bank.words) == [end_to_end_id_of(payout_of(harness, other))]
+        assert list(harness.bank.statuses) == [end_to_end_id_of(payout_of(harness, other))]
     poll(harness)
     assert withdrawal_answers(harness.emitted)[-1] == ("withdrawal.pending", "under_review")
     assert withdrawal_answers(harness.fire_timers("resume_withdrawal")) == []
@@ -401,14 +401,14 @@ def test_held_destination_removal_stops_a_transfer_unless_the_bank_has_it(harnes
     with replaying(harness):
         send(harness, platform.removes_destination(seller, "d-1"))
         replay(harness, platform.withdraws(seller, 5_000), platform.withdraws(other, 5_000))
-        assert list(harness.bank.words) == [end_to_end_id_of(payout_of(harness, other))]
+        assert list(harness.bank.statuses) == [end_to_end_id_of(payout_of(harness, other))]
         if is_at_bank:
-            harness.bank.words[end_to_end_id_of(payout_of(harness, seller))] = BankStatus.SETTLED
+            harness.bank.statuses[end_to_end_id_of(payout_of(harness, seller))] = BankStatus.SETTLED
     scan(harness)
     poll(harness)
     harness.fire_timers("check_transfer")
     assert money(harness, platform, seller) == ((5_000, 0) if is_at_bank else (10_000, 0))
-    assert (end_to_end_id_of(payout_of(harness, seller)) in harness.bank.words) == is_at_bank
+    assert (end_to_end_id_of(payout_of(harness, seller)) in harness.bank.statuses) == is_at_bank
 
 
 def test_transfer_is_sent_once_the_sellers_held_password_change_is_decided(harness, platform):

@@ -29,41 +29,39 @@ WHY = ("--why", "because")
 
 
 @pytest.fixture
-def resume_after(set_up: Holdfast) -> Any:
+def resume_after(cli: Holdfast) -> Any:
     """Lift every pause after the test, so that none affects the next one."""
     yield
-    set_up("payouts", "resume", *WHY)
+    cli("payouts", "resume", *WHY)
 
 
 def test_pause_holds_new_transfers_until_payouts_resume(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform, resume_after: None
+    cli: Holdfast, harness: Harness, platform: SellersPlatform, resume_after: None
 ) -> None:
     bank: Any = harness.bank
     other = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     free = harness.a_seller(other, available=10_000)
     assert (
-        set_up(
-            "payouts", "pause", "--shop", platform.shop, "--reason", "an odd payout", "--by", "ada"
-        ).exit_code
+        cli("payouts", "pause", "--shop", platform.shop, "--reason", "an odd payout", "--by", "ada").exit_code
         == 0
     )
-    assert "an odd payout" in " ".join(set_up("doctor").out.split())
+    assert "an odd payout" in " ".join(cli("doctor").out.split())
     [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
     assert emitted.type == "withdrawal.accepted", "withdrawals are still judged"
     assert bank.submitted == []
     assert harness.seller_withdraws(other.withdraws(free, 1_000))[-1].type == "payout.settled"
     found = sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _q: 0)
     assert found["resting_transfers"] == 0, "it is not lost, it waits"
-    assert set_up("payouts", "pause", *WHY).exit_code == 0
-    assert len(set_up("payouts", "status", "--json").json) == 2
+    assert cli("payouts", "pause", *WHY).exit_code == 0
+    assert len(cli("payouts", "status", "--json").json) == 2
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
     assert REGISTRY.get_sample_value("holdfast_payout_pauses") == 2
     # All shops resume, except the one that has its own pause.
-    assert "0 go to the bank" in set_up("payouts", "resume", *WHY).out
+    assert "0 go to the bank" in cli("payouts", "resume", *WHY).out
     harness.relay()
     assert len(bank.submitted) == 1
-    ran = set_up("payouts", "resume", "--shop", platform.shop, "--reason", "explained", "--by", "bob")
+    ran = cli("payouts", "resume", "--shop", platform.shop, "--reason", "explained", "--by", "bob")
     assert "1 go to the bank" in ran.out
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
@@ -71,11 +69,11 @@ def test_pause_holds_new_transfers_until_payouts_resume(
         ("ada", "payouts_paused", "an odd payout"),
         ("bob", "payouts_resumed", "explained"),
     ]
-    assert "were not paused" in set_up("payouts", "resume", *WHY).out
+    assert "were not paused" in cli("payouts", "resume", *WHY).out
 
 
 def test_in_flight_transfers_are_polled_while_paused_and_never_resent(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
 ) -> None:
     bank = ScriptedBank(submit=[NO_ANSWER, NO_ANSWER, SETTLED], find=[SETTLED, NEVER_SEEN, NEVER_SEEN])
     harness = make_harness(bank)
@@ -84,11 +82,11 @@ def test_in_flight_transfers_are_polled_while_paused_and_never_resent(
     for seller in sellers:
         harness.seller_withdraws(platform.withdraws(seller, 4_000))
     assert len(bank.submitted) == 2
-    set_up("payouts", "pause", *WHY)
+    cli("payouts", "pause", *WHY)
     emitted = harness.fire_timers("check_transfer")
     assert [e.type for e in emitted] == ["payout.submitted", "payout.settled"], "one had arrived"
     assert len(bank.submitted) == 2, "the other had not, and is not sent while paused"
-    set_up("payouts", "resume", *WHY)
+    cli("payouts", "resume", *WHY)
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
     ids = [transfer.end_to_end_id for transfer in bank.submitted]
@@ -97,25 +95,25 @@ def test_in_flight_transfers_are_polled_while_paused_and_never_resent(
 
 
 def test_refunds_wait_for_the_end_of_a_pause_too(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform, resume_after: None
+    cli: Holdfast, harness: Harness, platform: SellersPlatform, resume_after: None
 ) -> None:
     bank: Any = harness.bank
     order = order_data(splits={"s-1": 500})
     harness.send_orders(order_paid(platform.shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
-    set_up("payouts", "pause", *WHY)
+    cli("payouts", "pause", *WHY)
     emitted = harness.send_buyer_requests(refund_requested(platform.shop, order, {"s-1": 500}))
     assert "refund.accepted" in [e.type for e in emitted]
     assert bank.submitted == []
     assert sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _q: 0)["resting_refunds"] == 0
-    assert "1 go to the bank" in set_up("payouts", "resume", *WHY).out
+    assert "1 go to the bank" in cli("payouts", "resume", *WHY).out
     harness.relay()
     assert harness.emitted[-1].type == "refund.settled"
 
 
 @pytest.mark.typed_names
 def test_transfer_racing_a_pause_is_either_sent_first_or_held(
-    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
+    cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
 ) -> None:
     """Once the pause command has returned, no submission begins."""
     harness = make_harness(ScriptedBank(submit=[PENDING], find=[PENDING]))
@@ -130,7 +128,7 @@ def test_transfer_racing_a_pause_is_either_sent_first_or_held(
         submit = list(harness.commands)
         harness.commands.clear()
         before = len(bank.submitted)
-        side_by_side(partial(harness.handle, *submit), partial(set_up, "payouts", "pause", *WHY))
+        side_by_side(partial(harness.handle, *submit), partial(cli, "payouts", "pause", *WHY))
         sent = len(bank.submitted) - before
         state = harness.value(
             "SELECT t.state FROM transfers AS t JOIN withdrawals USING (payout_id) WHERE seller_id = :s",
@@ -139,6 +137,6 @@ def test_transfer_racing_a_pause_is_either_sent_first_or_held(
         assert (sent, state) in {(1, "submitted"), (0, "ready")}
         harness.handle(*submit)
         assert len(bank.submitted) == before + sent, "after it has returned, never"
-        set_up("payouts", "resume", *WHY)
+        cli("payouts", "resume", *WHY)
         harness.relay()
         assert len(bank.submitted) == before + 1

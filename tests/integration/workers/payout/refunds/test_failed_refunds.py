@@ -51,15 +51,15 @@ def _state(harness: Harness, refund: str) -> str:
 
 
 def test_failed_refund_is_retried_under_a_new_id_and_settles_once(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness)
-    [listed] = set_up("refund", "list", "--shop", shop, "--state", "failed", "--json").json
+    [listed] = cli("refund", "list", "--shop", shop, "--state", "failed", "--json").json
     assert (listed["refund_id"], listed["reason"]) == (refund, "AC04")
     mark = outbox_mark(harness)
-    ran = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY, "--json")
+    ran = cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY, "--json")
     assert (ran.exit_code, ran.json["state"], ran.json["attempt"]) == (0, "ready", 1)
     relay_since(harness, mark)
     first, second = bank.submitted
@@ -69,14 +69,14 @@ def test_failed_refund_is_retried_under_a_new_id_and_settles_once(
     assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
     assert event_types(harness, shop)[-2:] == ["refund.failed", "refund.settled"]
-    books_are_right(set_up)
-    actions = set_up("trace", "--shop", shop, "--order", order["order_id"], "--json").json["actions"]
+    books_are_right(cli)
+    actions = cli("trace", "--shop", shop, "--order", order["order_id"], "--json").json["actions"]
     assert [action["action"] for action in actions] == ["refund_retried"]
     # It has settled: there is nothing to try.
-    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
+    assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
 
 
-def test_refund_returned_twice_is_booked_each_time(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+def test_refund_returned_twice_is_booked_each_time(cli: Holdfast, make_harness: HarnessFactory) -> None:
     """The second attempt's postings need their own ids; under the first attempt's they would be skipped."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
@@ -87,23 +87,23 @@ def test_refund_returned_twice_is_booked_each_time(set_up: Holdfast, make_harnes
         assert _state(harness, refund) == "failed"
         assert balance(harness.engine, shop, "s-1")["refundable"] == 4_000
         mark = outbox_mark(harness)
-        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
         relay_since(harness, mark)
         assert _state(harness, refund) == "settled"
         assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
     assert len({instruction.end_to_end_id for instruction in bank.submitted}) == 3
     assert event_types(harness, shop).count("refund.settled") == 3
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_a_refund_paid_in_another_way_is_settled_and_never_sent(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[REJECTED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
     mark = outbox_mark(harness)
-    ran = set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
+    ran = cli("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
     assert ran.exit_code == 0, ran.err
     relay_since(harness, mark)
     assert _state(harness, refund) == "settled"
@@ -111,13 +111,13 @@ def test_a_refund_paid_in_another_way_is_settled_and_never_sent(
     assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
     assert event_types(harness, shop)[-1] == "refund.settled"
-    books_are_right(set_up)
-    assert set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
-    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
+    books_are_right(cli)
+    assert cli("refund", "settle", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
+    assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
 
 
 def test_retry_waits_while_the_orders_credit_is_charged_back(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     """The chargeback has already repaid the buyer, so a retry would pay twice."""
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
@@ -125,14 +125,14 @@ def test_retry_waits_while_the_orders_credit_is_charged_back(
     shop, refund, order = _failed_refund(harness)
     harness.send_bank_events(bank_debited(debit_data(order)))
     mark = outbox_mark(harness)
-    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+    assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
     relay_since(harness, mark)
     assert _state(harness, refund) == "waiting"
     assert len(bank.submitted) == 1
     harness.send_bank_events(bank_credited(credit_data(order)))
     assert _state(harness, refund) == "settled"
     assert len(bank.submitted) == 2
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def _charge_back(harness: Harness, order: dict[str, Any], amount: int) -> None:
@@ -143,19 +143,17 @@ def _charge_back(harness: Harness, order: dict[str, Any], amount: int) -> None:
     harness.send_bank_events(bank_debited(data))
 
 
-def test_reversed_part_of_a_failed_refund_is_not_resent(
-    set_up: Holdfast, make_harness: HarnessFactory
-) -> None:
+def test_reversed_part_of_a_failed_refund_is_not_resent(cli: Holdfast, make_harness: HarnessFactory) -> None:
     """The chargeback has already repaid that part to the buyer; the retry would pay it a second time."""
     bank = ScriptedBank(submit=[REJECTED, REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness, 10_000)
     _charge_back(harness, order, 4_000)
-    [listed] = set_up("refund", "list", "--shop", shop, "--json").json
+    [listed] = cli("refund", "list", "--shop", shop, "--json").json
     assert (listed["amount_minor"], listed["open_minor"]) == (10_000, 6_000)
     for left in (6_000, 5_000):
         mark = outbox_mark(harness)
-        ran = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY, "--json")
+        ran = cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY, "--json")
         assert (ran.exit_code, ran.json["amount"]) == (0, left)
         relay_since(harness, mark)
         assert bank.submitted[-1].amount_minor == left
@@ -164,11 +162,11 @@ def test_reversed_part_of_a_failed_refund_is_not_resent(
     assert _state(harness, refund) == "settled"
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 5_000
     assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_chargeback_reduces_a_failed_refund_until_the_order_is_paid_again(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
@@ -183,14 +181,14 @@ def test_chargeback_reduces_a_failed_refund_until_the_order_is_paid_again(
     harness.send_bank_events(bank_credited(credit_data(order, amount=9_999)))
     assert harness.value("SELECT open_minor FROM refunds WHERE refund_id = :it", it=refund) == 4_000
     mark = outbox_mark(harness)
-    assert set_up("refund", "retry", *named).exit_code == 0
+    assert cli("refund", "retry", *named).exit_code == 0
     relay_since(harness, mark)
     assert [transfer.amount_minor for transfer in bank.submitted] == [4_000, 4_000]
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     """The reversal was booked as the shop's loss because the refund was in flight. Then the refund failed."""
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[REJECTED])
@@ -200,44 +198,44 @@ def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
     harness.fire_timers("check_refund")
     assert _state(harness, refund) == "failed"
     named = ("--shop", shop, "--refund", refund, *WHY)
-    ran = set_up("refund", "settle", *named)
+    ran = cli("refund", "settle", *named)
     assert ran.exit_code == 1
     assert "40.00 CNY of the order was charged back" in ran.err
     mark = outbox_mark(harness)
-    assert set_up("refund", "retry", *named).exit_code == 0
+    assert cli("refund", "retry", *named).exit_code == 0
     relay_since(harness, mark)
     assert [transfer.amount_minor for transfer in bank.submitted] == [10_000, 6_000]
     assert _state(harness, refund) == "settled"
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_reversed_amount_is_not_booked_as_paid_another_way(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop, refund, order = _failed_refund(harness, 10_000)
     _charge_back(harness, order, 4_000)
     mark = outbox_mark(harness)
-    ran = set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY, "--json")
+    ran = cli("refund", "settle", "--shop", shop, "--refund", refund, *WHY, "--json")
     assert (ran.exit_code, ran.json["amount"]) == (0, 6_000)
     relay_since(harness, mark)
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 6_000
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_fully_charged_back_refund_cannot_be_settled_manually(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop, refund, order = _failed_refund(harness)
     named = ("--shop", shop, "--refund", refund, *WHY)
     # Nobody knows yet whether it is this order's.
     harness.send_bank_events(bank_debited(debit_data(order, amount=1_000, statement_line=fresh("debit"))))
-    ran = set_up("refund", "settle", *named)
+    ran = cli("refund", "settle", *named)
     assert ran.exit_code == 1
     assert "not known yet" in ran.err
     _charge_back(harness, order, 10_000)
-    ran = set_up("refund", "settle", *named)
+    ran = cli("refund", "settle", *named)
     assert ran.exit_code == 1
     assert "buyer already has the money" in ran.err
     assert _state(harness, refund) == "failed"
@@ -245,7 +243,7 @@ def test_fully_charged_back_refund_cannot_be_settled_manually(
 
 @pytest.mark.parametrize("since", ["taken back", "come again"])
 def test_late_settlement_is_not_booked_if_the_refund_amount_changed(
-    set_up: Holdfast, make_harness: HarnessFactory, monkeypatch: pytest.MonkeyPatch, since: str
+    cli: Holdfast, make_harness: HarnessFactory, monkeypatch: pytest.MonkeyPatch, since: str
 ) -> None:
     """The ledger would book the amount that is open today, and not the amount that the bank sent."""
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
@@ -257,13 +255,13 @@ def test_late_settlement_is_not_booked_if_the_refund_amount_changed(
     if taken_first:
         _charge_back(harness, order, 3_000)
         mark = outbox_mark(harness)
-        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
         relay_since(harness, mark)
     harness.execute(
         "UPDATE refunds SET sent_at = sent_at - interval '1 minute' WHERE refund_id = :it", it=refund
     )
     by_two = ("--evidence", "letter 4711", "--operator", "ada", "--second-operator", "grace")
-    assert set_up("refund", "end", shop, refund, "--not-made", *by_two).exit_code == 0
+    assert cli("refund", "end", shop, refund, "--not-made", *by_two).exit_code == 0
     if taken_first:
         harness.send_bank_events(bank_credited(credit_data(order, amount=3_000)))
     else:
@@ -273,43 +271,43 @@ def test_late_settlement_is_not_booked_if_the_refund_amount_changed(
     assert _state(harness, refund) == "failed"
     left = 10_000 if taken_first else 7_000
     assert balance(harness.engine, shop, "s-1")["refundable"] == left
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
-def test_second_retry_of_a_refund_is_refused(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+def test_second_retry_of_a_refund_is_refused(cli: Holdfast, make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
     mark = outbox_mark(harness)
-    codes = [set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code for _ in range(2)]
+    codes = [cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code for _ in range(2)]
     assert codes == [0, 1]
     relay_since(harness, mark)
     assert len(bank.submitted) == 2
 
 
 def test_manually_settling_a_large_refund_needs_an_approver(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED, SETTLED]))
     shop, refund, _ = _failed_refund(harness, 150_000, total=200_000)
     settle = ("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
-    assert set_up(*settle).exit_code == 2
-    assert set_up(*settle, "--second-operator", "grace").exit_code == 0
+    assert cli(*settle).exit_code == 2
+    assert cli(*settle, "--second-operator", "grace").exit_code == 0
 
 
-def test_only_a_failed_refund_can_be_retried(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+def test_only_a_failed_refund_can_be_retried(cli: Holdfast, make_harness: HarnessFactory) -> None:
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, refund, _ = _failed_refund(harness)
-    settled = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY)
+    settled = cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY)
     assert settled.exit_code == 1
     assert "settled" in settled.err
-    assert set_up("refund", "retry", "--shop", shop, "--refund", "nobody", *WHY).exit_code == 1
-    assert set_up("refund", "retry", "--shop", shop, "--dispute", refund, *WHY).exit_code == 1
-    assert set_up("refund", "retry", "--shop", shop, *WHY).exit_code == 2
+    assert cli("refund", "retry", "--shop", shop, "--refund", "nobody", *WHY).exit_code == 1
+    assert cli("refund", "retry", "--shop", shop, "--dispute", refund, *WHY).exit_code == 1
+    assert cli("refund", "retry", "--shop", shop, *WHY).exit_code == 2
 
 
 def test_doctor_reports_failed_refunds_and_suspense_entries(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     _failed_refund(harness)
@@ -317,7 +315,7 @@ def test_doctor_reports_failed_refunds_and_suspense_entries(
     order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, bank_reference=fresh("MISSPELT"))))
-    found = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
+    found = {check["name"]: check for check in cli("doctor", "--json").json["checks"]}
     assert "holdfast refund list" in found["refunds"]["remedy"]
     assert "holdfast suspense list" in found["suspense"]["remedy"]
 
@@ -337,7 +335,7 @@ class _SlowBank(ScriptedBank):
 
 @pytest.mark.typed_names
 def test_previous_attempts_late_status_does_not_apply_to_the_new_one(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     """If booked as failed while the bank executes it, the refund would be retried and paid twice."""
     bank = _SlowBank(submit=[NO_ANSWER, PENDING], find=[REJECTED, REJECTED, SETTLED])
@@ -349,7 +347,7 @@ def test_previous_attempts_late_status_does_not_apply_to_the_new_one(
         refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
         assert _state(harness, refund) == "failed"
         mark = outbox_mark(harness)
-        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
         relay_since(harness, mark)
         assert _state(harness, refund) == "submitted"
 
@@ -361,17 +359,17 @@ def test_previous_attempts_late_status_does_not_apply_to_the_new_one(
     assert _state(harness, refund) == "settled"
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
     assert event_types(harness, shop).count("refund.failed") == 1
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_status_query_for_the_previous_attempt_does_not_send_the_new_one(
-    set_up: Holdfast, make_harness: HarnessFactory
+    cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     """If sent without being recorded as sent, it would be held after a chargeback, and later paid twice."""
     bank = ScriptedBank(submit=[REJECTED, NO_ANSWER], find=[NEVER_SEEN])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness)
-    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+    assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
     question = CheckRefund(refund_keys=(_key(harness, refund),))
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
     assert _state(harness, refund) == "ready"

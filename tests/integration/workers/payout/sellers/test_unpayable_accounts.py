@@ -267,12 +267,12 @@ def test_replay_after_restoring_a_0_10_backup_repeats_its_enrolment_results(bank
     ("account", "problem"),
     [(BRAZILIAN, "bank_code: Input should be a BIC"), (QR_IBAN, "iban: Input should be the account's")],
 )
-def test_operators_cannot_add_an_unpayable_account(set_up, bank, shop, tmp_path, *, account, problem):
+def test_operators_cannot_add_an_unpayable_account(cli, bank, shop, tmp_path, *, account, problem):
     bank.run()
 
     def add(account):
         (file := tmp_path / "account.json").write_text(json.dumps(account))
-        return set_up("shop", "destination", "add", shop.id, "main", "--file", str(file), *BY_TWO)
+        return cli("shop", "destination", "add", shop.id, "main", "--file", str(file), *BY_TWO)
 
     refused = add(account)
     assert refused.exit_code == 1

@@ -33,33 +33,33 @@ def a_withdrawal(harness: Harness) -> tuple[str, str, str]:
 
 
 def test_resolving_a_payout_needs_two_operators_and_the_waiting_period(
-    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, seller, withdrawal = a_withdrawal(harness)
-    early = set_up("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
+    early = cli("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
     assert early.exit_code == 1
     assert "the bank may still report it" in early.err
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
-    assert set_up("withdrawal", "end", shop, withdrawal, "--not-made", *EVIDENCE).exit_code == 2
-    assert set_up("withdrawal", "end", shop, withdrawal, *BOTH).exit_code == 2
-    ended = set_up("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
+    assert cli("withdrawal", "end", shop, withdrawal, "--not-made", *EVIDENCE).exit_code == 2
+    assert cli("withdrawal", "end", shop, withdrawal, *BOTH).exit_code == 2
+    ended = cli("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
     assert ended.exit_code == 0, ended.err
     assert balance(harness.engine, shop, seller)["available"] == 10_000
-    again = set_up("withdrawal", "end", shop, withdrawal, "--made", *BOTH)
+    again = cli("withdrawal", "end", shop, withdrawal, "--made", *BOTH)
     assert again.exit_code == 1
     assert "is already final" in again.err
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_trace_shows_the_bank_response_and_who_resolved_it(
-    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     shop, _, withdrawal = a_withdrawal(harness)
     harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
-    assert set_up("withdrawal", "end", shop, withdrawal, "--made", *BOTH).exit_code == 0
-    emitted = set_up("trace", "--shop", shop, "--withdrawal", withdrawal, "--json").json
+    assert cli("withdrawal", "end", shop, withdrawal, "--made", *BOTH).exit_code == 0
+    emitted = cli("trace", "--shop", shop, "--withdrawal", withdrawal, "--json").json
     happened = [line["what"] for line in emitted["timeline"]]
     assert "last bank status: HTTP 502" in happened
     assert "withdrawal_ended by ada" in happened
@@ -67,7 +67,7 @@ def test_trace_shows_the_bank_response_and_who_resolved_it(
 
 
 def test_two_operators_resolve_an_unknown_refund(
-    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     shop = harness.a_shop()
@@ -76,28 +76,28 @@ def test_two_operators_resolve_an_unknown_refund(
         refund_requested(shop, held_order(harness, shop), {SELLER: 4_000}, refund_id=refund_id)
     )
     harness.execute("UPDATE refunds SET sent_at = sent_at - interval '1 minute'")
-    ended = set_up("refund", "end", shop, refund_id, "--made", "--json", *BOTH)
+    ended = cli("refund", "end", shop, refund_id, "--made", "--json", *BOTH)
     assert (ended.exit_code, ended.json["verdict"], ended.json["amount"]) == (0, "made", 4_000)
     assert harness.value("SELECT state FROM refunds WHERE refund_id = :id", id=refund_id) == "settled"
-    books_are_right(set_up)
+    books_are_right(cli)
 
 
 def test_two_operators_resolve_an_unknown_credit_return(
-    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+    cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     line = credit_data(order_data())
     harness.send_bank_events(bank_credited(line))
     named = ("sim", line["statement_line"])
-    early = set_up("suspense", "end", *named, "--made", *BOTH)
+    early = cli("suspense", "end", *named, "--made", *BOTH)
     assert early.exit_code == 1
     assert "was not returned" in early.err
-    assert set_up("suspense", "return", *named, "--why", "paid twice", *BOTH[2:]).exit_code == 0
+    assert cli("suspense", "return", *named, "--why", "paid twice", *BOTH[2:]).exit_code == 0
     harness.relay()
     harness.execute("UPDATE credit_returns SET sent_at = sent_at - interval '1 minute'")
-    assert set_up("suspense", "end", *named, "--made", *EVIDENCE).exit_code == 2
-    assert set_up("suspense", "end", *named, "--made", *BOTH).exit_code == 0
-    emitted = set_up("suspense", "return", *named, "--why", "paid twice", "--json", *BOTH[2:]).json
+    assert cli("suspense", "end", *named, "--made", *EVIDENCE).exit_code == 2
+    assert cli("suspense", "end", *named, "--made", *BOTH).exit_code == 0
+    emitted = cli("suspense", "return", *named, "--why", "paid twice", "--json", *BOTH[2:]).json
     assert emitted["again"] is True
     assert emitted["state"] == "settled"
-    books_are_right(set_up)
+    books_are_right(cli)

@@ -73,7 +73,7 @@ class ShopWithFunds:
 
 @pytest.fixture
 def make_shop(
-    holdfast: Holdfast, set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
+    holdfast: Holdfast, cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
 ) -> Iterator[Callable[[ScriptedBank], ShopWithFunds]]:
     """Return a function that creates a shop with a platform balance; audit the books afterwards."""
 

@@ -18,62 +18,62 @@ IBAN = "GB82WEST12345698765432"
 
 
 @pytest.fixture
-def add(set_up, platform, tmp_path, monkeypatch):
+def add(cli, platform, tmp_path, monkeypatch):
     monkeypatch.setenv("HOLDFAST_CLOSING_NOTICE_SECONDS", "0")
 
     def add(seller, *, holder="Ada Seller", more=BOB):
         file = tmp_path / "account.json"
         file.write_text(json.dumps({"type": "iban", "iban": IBAN, "holder_name": holder}))
         command = ("seller", "destination", "add", platform.shop, seller, "final", "--file", str(file))
-        return set_up(*command, *WHY, *more)
+        return cli(*command, *WHY, *more)
 
     return add
 
 
 @pytest.mark.parametrize("seller_is", ["not enrolled", "without accounts", "erased"])
-def test_seller_is_paid_to_the_account_that_the_notice_shows(set_up, harness, platform, add, seller_is):
+def test_seller_is_paid_to_the_account_that_the_notice_shows(cli, harness, platform, add, seller_is):
     shop = platform.shop
     seller = "s-1" if seller_is == "not enrolled" else harness.a_seller(platform)
     if seller_is == "erased":
-        assert set_up("seller", "erase", shop, seller, *WHY, *BOB).exit_code == 0
+        assert cli("seller", "erase", shop, seller, *WHY, *BOB).exit_code == 0
     harness.released_order(shop, splits={seller: 5_000})
     assert "closing shop" in add(seller).err
-    assert set_up("shop", "close", shop, *BOB).exit_code == 0
+    assert cli("shop", "close", shop, *BOB).exit_code == 0
     assert "no money" in add("nobody").err
     if seller_is == "without accounts":
         assert "usable destination d-1" in add(seller).err
-        set_up("seller", "destination", "remove", shop, seller, "d-1", *WHY)
+        cli("seller", "destination", "remove", shop, seller, "d-1", *WHY)
     assert add(seller, more=()).exit_code != 0, "one operator is not enough"
     assert [add(seller).exit_code for _ in range(2)] == [0, 0]
 
     pay = (shop, seller, "--destination", "final")
-    assert set_up("seller", "payout", "propose", *pay).exit_code == 0
-    assert set_up("seller", "payout", "approve", *pay, "--operator", "bob").exit_code == 0
+    assert cli("seller", "payout", "propose", *pay).exit_code == 0
+    assert cli("seller", "payout", "approve", *pay, "--operator", "bob").exit_code == 0
     harness.relay()
     [notice] = [event.data for event in harness.emitted if event.type == "seller.payout_proposed"]
     [paid] = harness.bank.submitted
     assert (notice["account"], paid.destination["iban"], paid.amount_minor) == ("GB82…5432", IBAN, 5_000)
-    assert set_up("shop", "remaining", shop, "--json").json["rest"] == []
-    notices = set_up("audit", "--json").json["notices"]
+    assert cli("shop", "remaining", shop, "--json").json["rest"] == []
+    notices = cli("audit", "--json").json["notices"]
     assert len([entry for entry in notices if f"GB82…5432 for seller {shop}/{seller} " in entry]) == 1
-    assert set_up("seller", "erase", shop, seller, *WHY, *BOB, "--json").json["retained"] == ["final"]
+    assert cli("seller", "erase", shop, seller, *WHY, *BOB, "--json").json["retained"] == ["final"]
 
 
 def test_operator_added_account_needs_the_verified_name_and_refuses_seller_requests(
-    set_up, harness, platform, add
+    cli, harness, platform, add
 ):
     shop = platform.shop
     seller = harness.a_seller(platform, available=5_000)
     allow_schedules(harness, shop)
     harness.send_seller_requests(platform.verdict(seller, name="Ada Seller"))
-    set_up("shop", "close", shop, *BOB)
-    set_up("seller", "destination", "remove", shop, seller, "d-1", *WHY)
+    cli("shop", "close", shop, *BOB)
+    cli("seller", "destination", "remove", shop, seller, "d-1", *WHY)
     assert "not the seller's verified name" in add(seller, holder="Eve Stranger").err
     assert add(seller, holder="SELLER, Ada").exit_code == 0
     answers = harness.seller_withdraws(platform.withdraws(seller, 5_000, destination_id="final"))
     answers += harness.send_seller_requests(platform.sets_schedule(seller, destination_id="final"))
     assert [answer.data["reason"] for answer in answers] == ["unknown_destination"] * 2
-    assert "registered by operators" in set_up("seller", "show", shop, seller).out
+    assert "registered by operators" in cli("seller", "show", shop, seller).out
 
 
 def test_audit_reports_a_sellers_withdrawal_to_an_operator_added_account(harness, platform):

@@ -23,26 +23,24 @@ def money(harness: Harness, shop: str, seller: str) -> tuple[int, int]:
     return accounts.get("available", 0), accounts.get("in_payout", 0)
 
 
-def an_over_limit_withdrawal(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform
-) -> tuple[str, str]:
+def an_over_limit_withdrawal(cli: Holdfast, harness: Harness, platform: SellersPlatform) -> tuple[str, str]:
     seller = harness.a_seller(platform, available=10_000)
-    set_up("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "1000")
+    cli("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "1000")
     withdrawal = fresh("w")
     [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000, withdrawal_id=withdrawal))
     assert emitted.data["reason"] == "over_limit"
     return seller, withdrawal
 
 
-def decide(set_up: Holdfast, verdict: str, platform: SellersPlatform, withdrawal: str, by: str) -> Ran:
-    return set_up("withdrawal", verdict, platform.shop, withdrawal, "--reason", f"{by} looked", "--by", by)
+def decide(cli: Holdfast, verdict: str, platform: SellersPlatform, withdrawal: str, by: str) -> Ran:
+    return cli("withdrawal", verdict, platform.shop, withdrawal, "--reason", f"{by} looked", "--by", by)
 
 
 def test_two_operators_approve_and_the_money_is_sent(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform
+    cli: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
-    seller, withdrawal = an_over_limit_withdrawal(set_up, harness, platform)
-    [listed] = set_up("withdrawal", "list", "--shop", platform.shop, "--json").json
+    seller, withdrawal = an_over_limit_withdrawal(cli, harness, platform)
+    [listed] = cli("withdrawal", "list", "--shop", platform.shop, "--json").json
     assert (listed["withdrawal"], listed["over_limit"], listed["until"]) == (
         withdrawal,
         "per_withdrawal",
@@ -54,16 +52,16 @@ def test_two_operators_approve_and_the_money_is_sent(
         ("ada ", "already"),
         ("\uff21da", "already"),
     ):
-        ran = decide(set_up, "approve", platform, withdrawal, by)
+        ran = decide(cli, "approve", platform, withdrawal, by)
         assert ran.exit_code == 0, ran.err
         assert expected_text in ran.out
         harness.relay()
         assert money(harness, platform.shop, seller) == (6_000, 4_000)
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
     assert (REGISTRY.get_sample_value("holdfast_withdrawals_in_review") or 0) >= 1
-    [listed] = set_up("withdrawal", "list", "--json", "--shop", platform.shop).json
+    [listed] = cli("withdrawal", "list", "--json", "--shop", platform.shop).json
     assert (listed["proposed"], listed["proposed_by"]) == ("approve", "ada")
-    ran = decide(set_up, "approve", platform, withdrawal, "bob")
+    ran = decide(cli, "approve", platform, withdrawal, "bob")
     assert "goes to the bank" in ran.out
     harness.relay()
     assert [e.type for e in harness.emitted[-3:]] == [
@@ -77,23 +75,23 @@ def test_two_operators_approve_and_the_money_is_sent(
         ("bob", "withdrawal_approved", "bob looked"),
     ]
     for verdict in ("approve", "reject"):
-        late = decide(set_up, verdict, platform, withdrawal, "carol")
+        late = decide(cli, verdict, platform, withdrawal, "carol")
         assert late.exit_code == 1
         assert "it is accepted" in late.err
-    timeline = set_up("trace", "--shop", platform.shop, "--withdrawal", withdrawal).out
+    timeline = cli("trace", "--shop", platform.shop, "--withdrawal", withdrawal).out
     assert "ada proposed to approve" in timeline
     assert "bob confirmed" in timeline
 
 
 def test_two_operators_reject_and_the_money_is_restored(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform
+    cli: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
-    seller, withdrawal = an_over_limit_withdrawal(set_up, harness, platform)
+    seller, withdrawal = an_over_limit_withdrawal(cli, harness, platform)
     # One for and one against decide nothing.
-    decide(set_up, "approve", platform, withdrawal, "ada")
-    assert "second operator" in decide(set_up, "reject", platform, withdrawal, "bob").out
+    decide(cli, "approve", platform, withdrawal, "ada")
+    assert "second operator" in decide(cli, "reject", platform, withdrawal, "bob").out
     assert money(harness, platform.shop, seller) == (6_000, 4_000)
-    rejected = decide(set_up, "reject", platform, withdrawal, "ada").out
+    rejected = decide(cli, "reject", platform, withdrawal, "ada").out
     assert ".00 CNY: rejected; its money is available again" in rejected
     harness.relay()
     assert (harness.emitted[-1].type, harness.emitted[-1].data["reason"]) == (
@@ -103,31 +101,31 @@ def test_two_operators_reject_and_the_money_is_restored(
     assert money(harness, platform.shop, seller) == (10_000, 0)
 
 
-def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(set_up, harness, platform):
+def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(cli, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = fresh("w")
-    set_up("payouts", "pause", "--shop", platform.shop, "--why", "x", "--by", "ada")
+    cli("payouts", "pause", "--shop", platform.shop, "--why", "x", "--by", "ada")
     harness.seller_withdraws(platform.withdraws(seller, 4_000, withdrawal_id=withdrawal))
-    frozen = set_up("seller", "freeze", platform.shop, seller, "--reason=legal", "--why=x", "--by=ada")
+    frozen = cli("seller", "freeze", platform.shop, seller, "--reason=legal", "--why=x", "--by=ada")
     assert f"stopped: withdrawal {platform.shop}/{withdrawal}, 40.00 CNY to d-1" in frozen.out
-    [listed] = set_up("payouts", "list", "--shop", platform.shop, "--json").json
+    [listed] = cli("payouts", "list", "--shop", platform.shop, "--json").json
     assert (listed["reference"], listed["stage"], listed["verdict"]) == (withdrawal, "holdfast", "wait")
-    assert "wait (frozen)" in set_up("payouts", "list", "--seller", seller).out
-    assert "second operator" in decide(set_up, "reject", platform, withdrawal, "ada").out
-    assert "available again" in decide(set_up, "reject", platform, withdrawal, "bob").out
+    assert "wait (frozen)" in cli("payouts", "list", "--seller", seller).out
+    assert "second operator" in decide(cli, "reject", platform, withdrawal, "ada").out
+    assert "available again" in decide(cli, "reject", platform, withdrawal, "bob").out
     harness.relay()
     assert (harness.emitted[-1].type, harness.emitted[-1].data["reason"]) == ("payout.failed", "cancelled")
     assert money(harness, platform.shop, seller) == (10_000, 0)
-    assert set_up("payouts", "list", "--shop", platform.shop).out == "nothing is unsent\n"
+    assert cli("payouts", "list", "--shop", platform.shop).out == "nothing is unsent\n"
 
 
 @pytest.mark.typed_names
 def test_two_concurrent_approvals_pay_once(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform
+    cli: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
     """Both start before either can finish; the second finds no pending withdrawal."""
-    seller, withdrawal = an_over_limit_withdrawal(set_up, harness, platform)
-    decide(set_up, "approve", platform, withdrawal, "ada")
+    seller, withdrawal = an_over_limit_withdrawal(cli, harness, platform)
+    decide(cli, "approve", platform, withdrawal, "ada")
     command = ApproveWithdrawal(shop=platform.shop, withdrawal=withdrawal, why="checked")
 
     def approve(by: str) -> str:
@@ -150,7 +148,7 @@ def test_two_concurrent_approvals_pay_once(
 
 
 def test_cooling_withdrawal_can_be_rejected_but_not_approved_early(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform
+    cli: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
     harness.send_seller_requests(platform.changes_password(seller, old=PASSWORD, new="stolen by now"))
@@ -158,15 +156,15 @@ def test_cooling_withdrawal_can_be_rejected_but_not_approved_early(
     harness.seller_withdraws(
         platform.withdraws(seller, 4_000, password="stolen by now", withdrawal_id=withdrawal)
     )
-    hurried = decide(set_up, "approve", platform, withdrawal, "ada")
+    hurried = decide(cli, "approve", platform, withdrawal, "ada")
     assert hurried.exit_code == 1
     assert "cools off until" in hurried.err
     # One proposed rejection holds it, and two approvals return it to its cooling-off.
-    decide(set_up, "reject", platform, withdrawal, "ada")
-    decide(set_up, "approve", platform, withdrawal, "bob")
-    assert "after its cooling-off period" in decide(set_up, "approve", platform, withdrawal, "carol").out
-    decide(set_up, "reject", platform, withdrawal, "ada")
-    decide(set_up, "reject", platform, withdrawal, "bob")
+    decide(cli, "reject", platform, withdrawal, "ada")
+    decide(cli, "approve", platform, withdrawal, "bob")
+    assert "after its cooling-off period" in decide(cli, "approve", platform, withdrawal, "carol").out
+    decide(cli, "reject", platform, withdrawal, "ada")
+    decide(cli, "reject", platform, withdrawal, "bob")
     harness.relay()
     assert (harness.emitted[-1].type, harness.emitted[-1].data["reason"]) == (
         "withdrawal.rejected",
@@ -175,7 +173,7 @@ def test_cooling_withdrawal_can_be_rejected_but_not_approved_early(
     assert money(harness, platform.shop, seller) == (10_000, 0)
 
 
-def test_error_names_the_unknown_withdrawal(set_up: Holdfast, platform: SellersPlatform) -> None:
-    ran = decide(set_up, "approve", platform, "w-none", "ada")
+def test_error_names_the_unknown_withdrawal(cli: Holdfast, platform: SellersPlatform) -> None:
+    ran = decide(cli, "approve", platform, "w-none", "ada")
     assert ran.exit_code == 1
     assert "no withdrawal w-none" in ran.err

@@ -84,7 +84,7 @@ class Failover:
         self.harness.commands = []
         if is_paid:
             payout_id = payout_id_of(self.shop, request.data.withdrawal_id)
-            self.bank.words[end_to_end_id_of(payout_id)] = BankStatus.SETTLED
+            self.bank.statuses[end_to_end_id_of(payout_id)] = BankStatus.SETTLED
 
     def promote(self):
         self.restored_to = self.harness.value("""
@@ -149,7 +149,7 @@ class Failover:
         return money(self.harness, self.platform, self.seller)[0]
 
     def findings(self, amount):
-        [id_] = self.bank.words
+        [id_] = self.bank.statuses
         listed = [
             ListedTransfer(
                 position=1, end_to_end_id=id_, status=BankStatus.SETTLED, amount_minor=amount, currency="CNY"

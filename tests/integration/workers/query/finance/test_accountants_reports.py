@@ -63,12 +63,12 @@ def report(holdfast, *arguments):
     return list(csv.DictReader(io.StringIO(ran.out)))
 
 
-def test_sellers_totals_explain_what_each_was_credited(set_up, harness, shop):
+def test_sellers_totals_explain_what_each_was_credited(cli, harness, shop):
     totals = Counter()
     # The clock may pass a quarter's or a year's end during the test.
     year = datetime.now(UTC).year
     for row in (
-        row for y in (year - 1, year) for row in report(set_up, "sellers", "--shop", shop, "--year", str(y))
+        row for y in (year - 1, year) for row in report(cli, "sellers", "--shop", shop, "--year", str(y))
     ):
         totals.update({(row["seller"], name): Decimal(row[name]) for name in list(row)[5:]})
     columns = ("orders", "gross", "fees", "refunds", "clawbacks", "net")
@@ -95,7 +95,7 @@ def test_sellers_totals_explain_what_each_was_credited(set_up, harness, shop):
     assert harness.value(credited, shop=shop) == 7_200 - 150
 
 
-def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, harness):
+def test_sellers_totals_include_card_orders_and_refunds_after_release(cli, harness):
     shop = CardShop(harness, fee_bps=1_000)
     execute(harness, AddShop(shop=shop.id, refund_days=14))
     shop.deposit(1_000)
@@ -115,7 +115,7 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     totals = Counter()
     year = datetime.now(UTC).year
     for report_year in (year - 1, year):
-        for row in set_up("report", "sellers", "--shop", shop.id, "--year", str(report_year), "--json").json:
+        for row in cli("report", "sellers", "--shop", shop.id, "--year", str(report_year), "--json").json:
             totals.update(
                 {name: row[name] for name in ("orders", "gross", "fees", "refunds", "clawbacks", "net")}
             )
@@ -131,7 +131,7 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     assert shop.balances()["available"] == totals["net"]
 
 
-def test_quarter_ends_at_midnight_in_utc_or_the_given_time_zone(set_up, harness):
+def test_quarter_ends_at_midnight_in_utc_or_the_given_time_zone(cli, harness):
     shop = harness.a_shop()
     for number, moment in enumerate(("2025-03-31T23:59:59Z", "2025-04-01T00:00:00Z", "2026-01-01T00:00:00Z")):
         harness.released_order(shop, splits={"s-1": 1_000})
@@ -139,14 +139,14 @@ def test_quarter_ends_at_midnight_in_utc_or_the_given_time_zone(set_up, harness)
         execute(harness, AddClawback(**clawback, amount=100 + number, name=f"c-{number}"))
         moved = "UPDATE claims SET made_at = :at WHERE shop_id = :shop AND amount_minor = :amount"
         harness.execute(moved, at=datetime.fromisoformat(moment), shop=shop, amount=100 + number)
-    rows = report(set_up, "sellers", "--shop", shop, "--year", "2025")
+    rows = report(cli, "sellers", "--shop", shop, "--year", "2025")
     assert [(row["quarter"], row["clawbacks"]) for row in rows] == [("1", "1.00"), ("2", "1.01")]
-    as_json = set_up("report", "sellers", "--shop", shop, "--year", "2025", "--json").json
+    as_json = cli("report", "sellers", "--shop", shop, "--year", "2025", "--json").json
     assert [(row["quarter"], row["net"]) for row in as_json] == [(1, -100), (2, -101)]
-    assert set_up("report", "sellers", "--shop", "nobody", "--year", "2025").exit_code == 1
+    assert cli("report", "sellers", "--shop", "nobody", "--year", "2025").exit_code == 1
 
     def months(*options):
-        rows = report(set_up, "sellers", "--shop", shop, "--by=month", *options)
+        rows = report(cli, "sellers", "--shop", shop, "--by=month", *options)
         return [(row["quarter"], row["month"], row["clawbacks"]) for row in rows]
 
     assert months("--year=2025", "--time-zone=America/New_York") == [("1", "3", "2.01"), ("4", "12", "1.02")]
@@ -159,11 +159,11 @@ def test_quarter_ends_at_midnight_in_utc_or_the_given_time_zone(set_up, harness)
         ("--from=April", *april),
         ("--year=2025", "--time-zone=Europe"),
     ):
-        assert set_up("report", "sellers", "--shop", shop, *wrong).exit_code == 2
+        assert cli("report", "sellers", "--shop", shop, *wrong).exit_code == 2
 
 
-def test_the_journal_adds_up_to_the_trial_balance(set_up, harness, shop):
-    journal = report(set_up, "journal")
+def test_the_journal_adds_up_to_the_trial_balance(cli, harness, shop):
+    journal = report(cli, "journal")
     assert len(journal) == 2 * harness.value("SELECT count(*) FROM postings")
     debit, credit = (row for row in journal if (row["shop"], row["kind"]) == (shop, "claim_owed"))
     assert debit["posting_id"] == credit["posting_id"]
@@ -183,15 +183,15 @@ def test_the_journal_adds_up_to_the_trial_balance(set_up, harness, shop):
             )
         return found
 
-    trial = report(set_up, "trial-balance")
+    trial = report(cli, "trial-balance")
     assert balances(trial) == balances(journal)
     assert [row["debit"] == row["credit"] != "0.00" for row in trial if row["account"] == "total"][:1] == [
         True
     ]
 
     cut = debit["booked_at"]
-    before = report(set_up, "journal", "--to", cut)
-    after = report(set_up, "journal", "--from", cut)
+    before = report(cli, "journal", "--to", cut)
+    after = report(cli, "journal", "--from", cut)
     assert before + after == journal
     assert debit in after
-    assert balances(report(set_up, "trial-balance", "--as-of", cut)) == balances(before)
+    assert balances(report(cli, "trial-balance", "--as-of", cut)) == balances(before)

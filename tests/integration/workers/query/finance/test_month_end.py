@@ -93,27 +93,27 @@ class Month:
         ]
 
 
-def test_a_statement_that_arrives_after_the_period_counts_in_it(set_up, harness, at):
-    month = Month(set_up, harness, "EUR")
+def test_a_statement_that_arrives_after_the_period_counts_in_it(cli, harness, at):
+    month = Month(cli, harness, "EUR")
     order = month.shop.order(10_000)
     unpaid = {"incoming": 100, "held": -100}
     assert month.trial_balance() == ("provisional", unpaid)
     at(FIRST, 6)
-    waiting = report(set_up, "trial-balance", "--bank-day", LAST, "--shop", month.shop.id)
+    waiting = report(cli, "trial-balance", "--bank-day", LAST, "--shop", month.shop.id)
     assert f"the statement of {month.account} for {LAST} is missing" in waiting.err
     month.statement(LAST, 0, 10_000)
     assert month.trial_balance() == ("provisional", unpaid), "its entry has not come"
     entry = month.entry(LAST, 10_000, order["bank_reference"])
     assert month.trial_balance() == ("final", {"bank_cash": 100, "held": -100})
-    assert reconciled(set_up, month.account, "--day", str(LAST))["ledger"] == 10_000
+    assert reconciled(cli, month.account, "--day", str(LAST))["ledger"] == 10_000
     assert balances(month.rows("trial-balance", "--as-of", FIRST)) == unpaid
     explained = {(row["bank_day"], row["bank_entry"]) for row in month.rows("journal", "--from", FIRST)}
     assert explained == {(str(LAST), f"sim/{entry}")}
-    assert set_up("report", "trial-balance", "--bank-day", str(LAST), "--as-of", str(LAST)).exit_code == 2
+    assert cli("report", "trial-balance", "--bank-day", str(LAST), "--as-of", str(LAST)).exit_code == 2
 
 
-def test_later_matches_do_not_change_a_final_period(set_up, harness, at):
-    month = Month(set_up, harness, "GBP")
+def test_later_matches_do_not_change_a_final_period(cli, harness, at):
+    month = Month(cli, harness, "GBP")
     shop = month.shop
     wrong, late, first, other = (shop.order(amount) for amount in (1_000, 2_000, 3_000, 4_000))
     at(FIRST, 6)
@@ -135,9 +135,9 @@ def test_later_matches_do_not_change_a_final_period(set_up, harness, at):
     assert {row["bank_day"] for row in month.rows("journal", "--from", FIRST)} == {str(LAST)}
 
 
-def test_transfers_count_when_the_bank_debits_them(set_up, make_harness, at):
+def test_transfers_count_when_the_bank_debits_them(cli, make_harness, at):
     bank = ScriptedBank(submit=[SETTLED, PENDING, SETTLED, SETTLED])
-    month = Month(set_up, make_harness(bank), "USD")
+    month = Month(cli, make_harness(bank), "USD")
     shop = month.shop
     shop.enrol("s-1")
     sold = shop.order(10_000)
@@ -171,8 +171,8 @@ def test_transfers_count_when_the_bank_debits_them(set_up, make_harness, at):
     assert named == {f"sim/{entry}" for entry in entries}
 
 
-def test_an_intraday_entry_waits_for_the_statement_that_dates_it(set_up, harness, at):
-    month = Month(set_up, harness, "CHF")
+def test_an_intraday_entry_waits_for_the_statement_that_dates_it(cli, harness, at):
+    month = Month(cli, harness, "CHF")
     order = month.shop.order(10_000)
     at(LAST, 23)
     month.entry(FIRST, 10_000, order["bank_reference"], booked_at=f"{LAST}T23:00:00Z")
@@ -191,7 +191,7 @@ def commission(holdfast, shop):
     return balances((row for row in rows if row["order_id"]), by="seller")
 
 
-def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harness, at):
+def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(cli, harness, at):
     shop = CardShop(harness, fee_bps=1_000)
     held = shop.order(10_000)
     released = shop.order(10_000)
@@ -202,27 +202,27 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harne
     shop.release(held)
 
     def trial_balance(*options):
-        return rows_of(report(set_up, "trial-balance", "--shop", shop.id, *options).out)
+        return rows_of(report(cli, "trial-balance", "--shop", shop.id, *options).out)
 
     net = {"bank_cash": 570, "available": -513, "fees": -57}
     assert balances(trial_balance()) == net | {"incoming": 130, "received": -30, "recovered": -100}
     filed = trial_balance("--net-chargebacks")
     assert balances(filed) == net
-    assert commission(set_up, shop) == {"s-1": -57}
+    assert commission(cli, shop) == {"s-1": -57}
     at(FIRST, 6)
     shop.settle(line("chargeback_reversal", held, 3_000), line("chargeback_reversal", released, 10_000))
     assert trial_balance("--net-chargebacks", "--as-of", FIRST) == filed
     assert balances(trial_balance("--net-chargebacks")) == {"bank_cash": 700, "available": -630, "fees": -70}
-    assert commission(set_up, shop) == {"s-1": -70}
+    assert commission(cli, shop) == {"s-1": -70}
     period = ("--from", str(LAST), "--to", str(SECOND))
-    accounts = set_up("statement", "--shop", shop.id, "--seller", "s-1", *period, "--json").json["accounts"]
+    accounts = cli("statement", "--shop", shop.id, "--seller", "s-1", *period, "--json").json["accounts"]
     named = {
         movement["kind"]: movement["order_id"] for account in accounts for movement in account["movements"]
     }
     assert named["held_taken_back"] == named["part_released"] == held["order_id"]
 
 
-def test_journal_names_a_returned_fees_seller_and_a_credits_reason(set_up, harness):
+def test_journal_names_a_returned_fees_seller_and_a_credits_reason(cli, harness):
     shop = CardShop(harness, fee_bps=1_000, refund_days=14)
     order = shop.order(6_000)
     shop.settle(line("payment", order))
@@ -230,16 +230,16 @@ def test_journal_names_a_returned_fees_seller_and_a_credits_reason(set_up, harne
     harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
     allow_costs(harness, shop.id, credit_limit=100)
     harness.send_buyer_requests(credit_requested(shop.id, "s-1", 100, credit_id="voucher-1"))
-    assert commission(set_up, shop) == {"s-1": -3}
-    [totals] = rows_of(report(set_up, "sellers", "--shop", shop.id, "--year", LAST.year).out)
+    assert commission(cli, shop) == {"s-1": -3}
+    [totals] = rows_of(report(cli, "sellers", "--shop", shop.id, "--year", LAST.year).out)
     assert totals["fees"] == "3.00"
-    credited = rows_of(report(set_up, "journal", "--shop", shop.id).out, kind="seller_credited")
+    credited = rows_of(report(cli, "journal", "--shop", shop.id).out, kind="seller_credited")
     assert {(row["credit_id"], row["credit_reason"]) for row in credited} == {
         ("voucher-1", 'goodwill "für" s')
     }
 
 
-def test_hledger_imports_each_period_and_arrives_at_the_trial_balance(set_up, harness, at, tmp_path):
+def test_hledger_imports_each_period_and_arrives_at_the_trial_balance(cli, harness, at, tmp_path):
     for day in (LAST, FIRST):
         at(day, 12)
         # Currencies with no, two and three decimals.
@@ -247,9 +247,9 @@ def test_hledger_imports_each_period_and_arrives_at_the_trial_balance(set_up, ha
             HandlerShop(harness, currency=currency, fee_bps=250).sell(**{'=a,"b";date:c': 1_000, "s-2": 41})
     books = Hledger(tmp_path)
     for period, cut in ((("--to", FIRST), ("--as-of", FIRST)), (("--from", FIRST), ())):
-        books.import_file(f"journal{period[0]}.csv", report(set_up, "journal", *period).out)
+        books.import_file(f"journal{period[0]}.csv", report(cli, "journal", *period).out)
         imported = books.balances()
-        assert imported == as_in_hledger(report(set_up, "trial-balance", *cut).out)
+        assert imported == as_in_hledger(report(cli, "trial-balance", *cut).out)
         assert {"JPY", "CNY", "KWD"} <= {currency for _, currency in imported}
 
 
@@ -297,8 +297,8 @@ def follow_the_manual(holdfast, books, shop, day, offset):
     return written
 
 
-def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set_up, harness, at, tmp_path):
-    month = Month(set_up, harness, "SEK")
+def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(cli, harness, at, tmp_path):
+    month = Month(cli, harness, "SEK")
     trade_over_two_midnights(month, at)
     days = (LAST, FIRST, SECOND)
     adjusted = {"adjustment_chargebacks", "adjustment_bank_day"}
@@ -308,7 +308,7 @@ def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set
         filed = {}
         journal = []
         for day in days:
-            trial_balance, written = follow_the_manual(set_up, books, month.shop, day, offset)
+            trial_balance, written = follow_the_manual(cli, books, month.shop, day, offset)
             filed[day] = as_in_hledger(trial_balance)
             assert books.balances() == filed[day], (zone, day)
             journal += rows_of(written)
@@ -324,19 +324,19 @@ def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set
     assert by_account == {"bank_cash": Decimal("173.40"), "incoming": 1, "held": Decimal("-174.40")}
 
     period = ("journal", "--shop", month.shop.id, "--from", FIRST, "--to", SECOND)
-    rows = rows_of(report(set_up, *period, "--adjustments").out)
-    records = json.loads(report(set_up, *period, "--adjustments", "--json").out)
+    rows = rows_of(report(cli, *period, "--adjustments").out)
+    records = json.loads(report(cli, *period, "--adjustments", "--json").out)
     assert [(record["posting_id"], record["account"], record["debit"]) for record in records] == [
         (row["posting_id"], row["account"], Decimal(row["debit"]) * 100) for row in rows
     ]
-    postings = [row | {"status": "final"} for row in rows_of(report(set_up, *period).out)]
+    postings = [row | {"status": "final"} for row in rows_of(report(cli, *period).out)]
     assert [row for row in rows if not row["kind"].startswith("adjustment")] == postings
     cash = [row for row in rows if row["account"] == "bank_cash"]
     assert len({row["bank_account"] for row in cash}) == 1
 
 
-def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(set_up, harness, at):
-    month = Month(set_up, harness, "DKK")
+def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(cli, harness, at):
+    month = Month(cli, harness, "DKK")
     first = month.shop.order(1_000)
     second = month.shop.order(2_000)
     at(FIRST, 6)
@@ -344,7 +344,7 @@ def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(set
     month.statement(LAST, 0, 1_000)
     at(SECOND, 6)
     period = ("journal", "--shop", month.shop.id, "--from", FIRST, "--to", SECOND, "--adjustments")
-    early = report(set_up, *period)
+    early = report(cli, *period)
     assert f"DKK is provisional: the statement of {month.account} for {FIRST} is missing" in early.err
     assert {row["status"] for row in rows_of(early.out)} == {"provisional"}
     month.entry(FIRST, 2_000, second["bank_reference"])
@@ -362,8 +362,8 @@ def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(set
         ("--from 0001-01-01 --to 2027-01-01", "--from must be the end of a day"),
     ],
 )
-def test_adjustments_need_whole_days(set_up, period, message):
-    ran = set_up("report", "journal", "--adjustments", *period.split())
+def test_adjustments_need_whole_days(cli, period, message):
+    ran = cli("report", "journal", "--adjustments", *period.split())
     assert ran.exit_code == 2
     assert message in ran.err
     assert ran.out == ""

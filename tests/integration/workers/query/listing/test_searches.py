@@ -32,11 +32,11 @@ def make_overdue(harness, shop, dispute_id):
     )
 
 
-def test_two_operators_can_resolve_an_overdue_dispute_of_an_active_shop(set_up, harness, monkeypatch):
+def test_two_operators_can_resolve_an_overdue_dispute_of_an_active_shop(cli, harness, monkeypatch):
     shop = harness.a_shop()
     order = disputed_order(harness, shop, "d")
     resolve = ("dispute", "resolve", shop, "d", "--part", "s-1=2.00 CNY")
-    early = set_up(*resolve, *BOB)
+    early = cli(*resolve, *BOB)
     assert early.exit_code == 1
     assert "dispute d until it is overdue" in early.err
 
@@ -44,19 +44,19 @@ def test_two_operators_can_resolve_an_overdue_dispute_of_an_active_shop(set_up, 
     harness.execute(
         "SELECT pg_sleep_until(opened_at + interval '1 second') FROM disputes WHERE shop_id = :s", s=shop
     )
-    assert set_up(*resolve).exit_code == 2, "one operator"
-    assert set_up(*resolve[:5], "s-1=2.00 EUR", *BOB).exit_code == 2, "another currency"
-    assert "no dispute" in set_up("dispute", "resolve", shop, "other", *BOB).err
+    assert cli(*resolve).exit_code == 2, "one operator"
+    assert cli(*resolve[:5], "s-1=2.00 EUR", *BOB).exit_code == 2, "another currency"
+    assert "no dispute" in cli("dispute", "resolve", shop, "other", *BOB).err
     refund = ("refund", "request", shop, "r", "--order", order["order_id"], "--part", "s-1=1", *BOB)
-    assert "only for a closing shop" in set_up(*refund).err
+    assert "only for a closing shop" in cli(*refund).err
     for _ in range(2):
-        assert "the buyer gets 2.00 CNY back" in set_up(*resolve, *BOB).out
+        assert "the buyer gets 2.00 CNY back" in cli(*resolve, *BOB).out
     harness.relay()
     assert [event.data["amount"] for event in harness.emitted if event.type == "hold.refunded"] == [200]
     assert harness.send_orders(order_paid(shop))[0].type == "order.held"
 
 
-def test_disputes_are_listed_by_state_with_what_they_freeze(set_up, harness):
+def test_disputes_are_listed_by_state_with_what_they_freeze(cli, harness):
     shop = harness.a_shop()
     new, _, old = (disputed_order(harness, shop, name) for name in ("new", "done", "old"))
     disputed_order(harness, harness.a_shop(), "of-another-shop")
@@ -64,25 +64,25 @@ def test_disputes_are_listed_by_state_with_what_they_freeze(set_up, harness):
     make_overdue(harness, shop, "old")
 
     def listed(*options):
-        return [row["dispute"] for row in set_up("dispute", "list", "--shop", shop, *options, "--json").json]
+        return [row["dispute"] for row in cli("dispute", "list", "--shop", shop, *options, "--json").json]
 
     assert listed() == ["old", "new"]
     assert listed("--overdue") == ["old"]
     assert listed("--state", "resolved") == ["done"]
     assert listed("--state", "all", "--limit", "1", "--offset", "1") == ["new"]
     assert listed("--order", new["order_id"]) == ["new"]
-    shown = set_up("dispute", "list", "--shop", shop, "--overdue").out
+    shown = cli("dispute", "list", "--shop", shop, "--overdue").out
     assert "open (overdue)" in shown
     assert "s-1: 7.00 CNY, s-2: 5.00 CNY" in shown
-    assert set_up("dispute", "list", "--shop", "typo").exit_code == 1
+    assert cli("dispute", "list", "--shop", "typo").exit_code == 1
 
 
-def test_withdrawals_are_listed_by_state_and_seller(set_up, make_harness):
+def test_withdrawals_are_listed_by_state_and_seller(cli, make_harness):
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     platform = harness.platform(harness.a_shop())
     shop = platform.shop
     first_seller, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
-    assert set_up("seller", "limits", shop, "--currency", "CNY", "--per-withdrawal", "5000").exit_code == 0
+    assert cli("seller", "limits", shop, "--currency", "CNY", "--per-withdrawal", "5000").exit_code == 0
     for seller, amount, name in (
         (first_seller, 100, "paid"),
         (first_seller, 6_000, "waits"),
@@ -91,7 +91,7 @@ def test_withdrawals_are_listed_by_state_and_seller(set_up, make_harness):
         harness.seller_withdraws(platform.withdraws(seller, amount, withdrawal_id=name))
 
     def listed(*options):
-        rows = set_up("withdrawal", "list", "--shop", shop, *options, "--json").json
+        rows = cli("withdrawal", "list", "--shop", shop, *options, "--json").json
         return [(row["withdrawal"], row["state"]) for row in rows]
 
     assert listed() == [("waits", "pending")]
@@ -99,11 +99,11 @@ def test_withdrawals_are_listed_by_state_and_seller(set_up, make_harness):
     assert listed("--state", "accepted") == []
     assert listed("--state", "all", "--seller", other) == [("refused", "rejected")]
     assert listed("--state", "all", "--limit", "2") == [("refused", "rejected"), ("waits", "pending")]
-    assert "rejected (insufficient_funds)" in set_up("withdrawal", "list", "--state", "rejected").out
-    assert "60.00 CNY" in set_up("withdrawal", "list", "--seller", first_seller).out
+    assert "rejected (insufficient_funds)" in cli("withdrawal", "list", "--state", "rejected").out
+    assert "60.00 CNY" in cli("withdrawal", "list", "--seller", first_seller).out
 
 
-def test_orders_are_found_by_buyer_reference_or_amount(set_up, harness):
+def test_orders_are_found_by_buyer_reference_or_amount(cli, harness):
     shop = harness.a_shop()
     other = harness.a_shop()
     buyer = fresh("b")
@@ -115,19 +115,19 @@ def test_orders_are_found_by_buyer_reference_or_amount(set_up, harness):
     harness.send_orders(order_paid(shop))
 
     def found(*options):
-        return [row["order"] for row in set_up("order", "find", *options, "--json").json]
+        return [row["order"] for row in cli("order", "find", *options, "--json").json]
 
     both = [second["order_id"], first["order_id"]]
     assert found("--buyer", buyer) == found("--amount", "4711") == both
     assert found("--buyer", buyer, "--shop", other) == found("--amount", "47.11 EUR") == both[:1]
     assert found("--reference", reference.lower().replace(" ", "")) == both[1:]
     assert found("--buyer", buyer, "--since", "2100-01-01T00:00:00Z") == []
-    assert "47.11 CNY" in set_up("order", "find", "--reference", reference).out
-    assert set_up("order", "find", "--shop", shop).exit_code == 2
-    assert set_up("order", "find", "--amount", "47.11").exit_code == 2
+    assert "47.11 CNY" in cli("order", "find", "--reference", reference).out
+    assert cli("order", "find", "--shop", shop).exit_code == 2
+    assert cli("order", "find", "--amount", "47.11").exit_code == 2
 
 
-def test_suspense_is_filtered_by_shop_and_summed_beyond_the_page(set_up, harness):
+def test_suspense_is_filtered_by_shop_and_summed_beyond_the_page(cli, harness):
     shop = harness.a_shop(prefix="MINE")
     for reference, amount, currency in (
         ("MINE 1", 100, "CNY"),
@@ -138,12 +138,12 @@ def test_suspense_is_filtered_by_shop_and_summed_beyond_the_page(set_up, harness
         line = credit_data(order_data(), bank_reference=reference, amount=amount, currency=currency)
         harness.send_bank_events(bank_credited(line))
     of_shop = ("suspense", "list", "--shop", shop)
-    assert [row["amount_minor"] for row in set_up(*of_shop, "--json").json] == [100, 250, 7]
-    assert set_up(*of_shop, "--sums", "--json").json == [
+    assert [row["amount_minor"] for row in cli(*of_shop, "--json").json] == [100, 250, 7]
+    assert cli(*of_shop, "--sums", "--json").json == [
         {"currency": "CNY", "kind": "credit", "lines": 2, "amount_minor": 350},
         {"currency": "JPY", "kind": "credit", "lines": 1, "amount_minor": 7},
     ]
-    page = set_up(*of_shop, "--limit", "1").out
+    page = cli(*of_shop, "--limit", "1").out
     assert "1 of 3 entries" in page
     assert "3.50 CNY" in page
-    assert set_up(*of_shop, "--kind", "debit", "--sums", "--json").json == []
+    assert cli(*of_shop, "--kind", "debit", "--sums", "--json").json == []

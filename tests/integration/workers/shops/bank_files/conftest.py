@@ -8,10 +8,10 @@ from tests.integration.workers.shops.bank_files.marketplace import (
 
 
 @pytest.fixture
-def market(clock, set_up, make_harness, engine, tmp_path):
+def market(clock, cli, make_harness, engine, tmp_path):
     connector = open_connector(engine, tmp_path)
     harness = make_harness(RestartableBank(connector))
-    yield Marketplace(connector, harness, set_up, clock)
+    yield Marketplace(connector, harness, cli, clock)
     connector.kept.close()
     # The next test's connector has not seen this one's transfers.
     harness.delayed.clear()

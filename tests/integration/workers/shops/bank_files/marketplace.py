@@ -10,7 +10,7 @@ from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.ibans import check_digits
 from banks.iso20022.payments.store import claim_journal
 from banks.iso20022.profile import read_profile
-from tests.integration.command_support.client_accounts import BY_TWO, relay_looks
+from tests.integration.command_support.client_accounts import BY_TWO, record_closed_days
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.iso_connector import PROFILE, BankOfFiles, Connector, publish, shown
@@ -200,7 +200,7 @@ class Marketplace:
 
     def close_days(self):
         """Run the relay's close of the days; return this account's recorded days."""
-        relay_looks(self.harness)
+        record_closed_days(self.harness)
         query = "SELECT DISTINCT day FROM day_records WHERE subject = :subject"
         return {row.day for row in self.harness.execute(query, subject=f"haus/{self.account}")}
 

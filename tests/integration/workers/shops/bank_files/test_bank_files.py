@@ -7,7 +7,7 @@ from workers.query.trace.bank_trail import find_files
 REASON = "RVNM (Verification of Payee: the name does not match)"
 
 
-def test_held_payment_shows_the_banks_reason_code_until_it_settles(set_up, harness):
+def test_held_payment_shows_the_banks_reason_code_until_it_settles(cli, harness):
     file = fresh("HF")
     harness.execute(
         "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
@@ -24,12 +24,12 @@ def test_held_payment_shows_the_banks_reason_code_until_it_settles(set_up, harne
             file=file,
             reason=REASON,
         )
-    payments = set_up("bank", "files", "show", file, "--json").json["payments"]
+    payments = cli("bank", "files", "show", file, "--json").json["payments"]
     assert [(payment["state"], payment["hold_reason"]) for payment in payments] == [
         ("pending", REASON),
         ("settled", None),
     ]
-    shown = set_up("bank", "files", "show", file).out
+    shown = cli("bank", "files", "show", file).out
     assert shown.count("held at the bank") == 1
     assert shown.count("RVNM") == 1
     with harness.engine.connect() as connection:
@@ -39,7 +39,7 @@ def test_held_payment_shows_the_banks_reason_code_until_it_settles(set_up, harne
     assert traced == [f"held at the bank with {REASON}", ""]
 
 
-def test_two_operators_can_cancel_only_a_held_payment(set_up, harness):
+def test_two_operators_can_cancel_only_a_held_payment(cli, harness):
     file = fresh("HF")
     harness.execute(
         "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
@@ -58,21 +58,19 @@ def test_two_operators_can_cancel_only_a_held_payment(set_up, harness):
         )
 
     def states():
-        return [
-            payment["state"] for payment in set_up("bank", "files", "show", file, "--json").json["payments"]
-        ]
+        return [payment["state"] for payment in cli("bank", "files", "show", file, "--json").json["payments"]]
 
     cancel = ("bank", "files", "cancel", file, f"--payment={file}-held", "--evidence=letter", "--by=ada")
     for other in ("accepted", "paid"):
-        refused = set_up(*cancel, f"--payment={file}-{other}", "--second-operator=grace")
+        refused = cli(*cancel, f"--payment={file}-{other}", "--second-operator=grace")
         assert refused.exit_code == 1
         assert f"{other} is not a held payment" in refused.err
     assert states() == ["pending", "pending", "settled"]
-    assert set_up(*cancel, "--second-operator=grace").exit_code == 0
+    assert cli(*cancel, "--second-operator=grace").exit_code == 0
     assert states() == ["rejected", "pending", "settled"]
 
 
-def test_only_an_unknown_or_long_unanswered_file_can_be_resolved(set_up, harness):
+def test_only_an_unknown_or_long_unanswered_file_can_be_resolved(cli, harness):
     def resolve(change, outcome):
         harness.execute(
             "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day,"
@@ -81,7 +79,7 @@ def test_only_an_unknown_or_long_unanswered_file_can_be_resolved(set_up, harness
         )
         harness.execute(f"UPDATE connector.payment_files SET {change} WHERE message_id = :file", file=file)
         command = ("bank", "files", "resolve", file, f"--outcome={outcome}", "--evidence=letter")
-        done = set_up(*command, "--by=ada", "--second-operator=grace")
+        done = cli(*command, "--by=ada", "--second-operator=grace")
         stored = harness.value("SELECT resolution FROM connector.payment_files WHERE message_id = :f", f=file)
         assert (done.exit_code, stored) in ((0, outcome), (1, None))
         return done.err if done.exit_code else "resolved"
@@ -96,7 +94,7 @@ def test_only_an_unknown_or_long_unanswered_file_can_be_resolved(set_up, harness
         assert "not a payment file that is unknown" in resolve(change, "cancel")
 
 
-def test_files_are_paged_newest_first_and_then_by_name(set_up, harness):
+def test_files_are_paged_newest_first_and_then_by_name(cli, harness):
     for file, day in (("b", 2), ("a", 1), ("d", 1), ("c", 2)):
         harness.execute(
             "INSERT INTO connector.received_files (file, sha256, state, received_at)"

@@ -12,12 +12,12 @@ DISABLE = ("shop", "page", "disable")
 
 
 @pytest.fixture
-def shop(set_up, harness):
+def shop(cli, harness):
     return harness.a_shop()
 
 
-def active_scopes(set_up, shop):
-    return [key["scopes"] for key in set_up("shop", "key", "list", shop, "--json").json if key["active"]]
+def active_scopes(cli, shop):
+    return [key["scopes"] for key in cli("shop", "key", "list", shop, "--json").json if key["active"]]
 
 
 def name_on_page(harness, token):
@@ -26,36 +26,36 @@ def name_on_page(harness, token):
     return link and link.shop_name
 
 
-def test_reenabling_changes_only_the_name_and_disabling_invalidates_links(set_up, harness, shop):
+def test_reenabling_changes_only_the_name_and_disabling_invalidates_links(cli, harness, shop):
     key = ("--ed25519", a_public_key())
-    assert set_up(*ENABLE, shop, "--name", "Acme", *key).exit_code == 0
+    assert cli(*ENABLE, shop, "--name", "Acme", *key).exit_code == 0
     token = add_link(harness, shop, "s-1")
     for _ in range(2):
-        assert set_up(*ENABLE, shop, "--name", " Acmé <市场> ", *key).exit_code == 0
-    assert active_scopes(set_up, shop) == [["agent"]]
+        assert cli(*ENABLE, shop, "--name", " Acmé <市场> ", *key).exit_code == 0
+    assert active_scopes(cli, shop) == [["agent"]]
     assert name_on_page(harness, token) == "Acmé <市场>"
     assert str(actions_on(harness, shop)).count("shop_page_enabled") == 2
-    assert "is disabled" in set_up(*DISABLE, shop).out
-    assert active_scopes(set_up, shop) == []
+    assert "is disabled" in cli(*DISABLE, shop).out
+    assert active_scopes(cli, shop) == []
     assert name_on_page(harness, token) is None
-    assert "was not enabled" in set_up(*DISABLE, shop).out
+    assert "was not enabled" in cli(*DISABLE, shop).out
 
 
-def test_disabling_revokes_the_pages_keys_but_not_the_shops(set_up, shop):
-    set_up("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key())
+def test_disabling_revokes_the_pages_keys_but_not_the_shops(cli, shop):
+    cli("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key())
     for _ in range(2):
-        set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
-    assert len(set_up(*DISABLE, shop, "--json").json["revoked"]) == 2
-    assert active_scopes(set_up, shop) == [["sellers"]]
+        cli(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
+    assert len(cli(*DISABLE, shop, "--json").json["revoked"]) == 2
+    assert active_scopes(cli, shop) == [["sellers"]]
 
 
-def test_page_key_cannot_be_given_another_scope(set_up, shop):
+def test_page_key_cannot_be_given_another_scope(cli, shop):
     key = ("--ed25519", a_public_key())
-    set_up(*ENABLE, shop, "--name", "Acme", *key)
-    refused = set_up("shop", "key", "add", shop, "--scope", "sellers", *key)
+    cli(*ENABLE, shop, "--name", "Acme", *key)
+    refused = cli("shop", "key", "add", shop, "--scope", "sellers", *key)
     assert refused.exit_code == 1
     assert "its page's key" in refused.err
-    assert set_up("shop", "key", "add", shop, "--scope", "agent", "--ed25519", a_public_key()).exit_code == 2
+    assert cli("shop", "key", "add", shop, "--scope", "agent", "--ed25519", a_public_key()).exit_code == 2
 
 
 @pytest.mark.parametrize(
@@ -67,23 +67,23 @@ def test_page_key_cannot_be_given_another_scope(set_up, shop):
         (("--name", "a\nb"), "one line"),
     ],
 )
-def test_invalid_option_is_refused_with_a_specific_error(set_up, shop, options, error):
-    refused = set_up(*ENABLE, shop, *options)
+def test_invalid_option_is_refused_with_a_specific_error(cli, shop, options, error):
+    refused = cli(*ENABLE, shop, *options)
     assert refused.exit_code != 0, refused.err
     assert error in refused.err, refused.err
-    assert active_scopes(set_up, shop) == []
+    assert active_scopes(cli, shop) == []
 
 
-def test_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, harness, shop):
+def test_page_cannot_be_enabled_while_the_previous_release_may_run(cli, harness, shop):
     with unfinalized(harness.engine, "0084"):
-        refused = set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
+        refused = cli(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
     assert refused.exit_code == 1
     assert "migrate --finalize" in refused.err
 
 
-def test_scheduled_payouts_are_switched_on_and_off(set_up, shop):
+def test_scheduled_payouts_are_switched_on_and_off(cli, shop):
     def add(*options):
-        return set_up("shop", "add", shop, *options, "--json").json.get("scheduled_payouts")
+        return cli("shop", "add", shop, *options, "--json").json.get("scheduled_payouts")
 
-    assert set_up("topology", "apply").exit_code == 0
+    assert cli("topology", "apply").exit_code == 0
     assert [add("--scheduled-payouts"), add(), add("--no-scheduled-payouts")] == [True, True, None]

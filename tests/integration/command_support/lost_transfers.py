@@ -26,7 +26,7 @@ class ListingBank(UnreliableBank):
     def transfers_after(self, position: int, limit: int) -> list[ListedTransfer]:
         listed = [
             ListedTransfer(number, id_, status, *self.amounts[id_])
-            for number, (id_, status) in enumerate(self.words.items(), start=1)
+            for number, (id_, status) in enumerate(self.statuses.items(), start=1)
         ]
         return [entry for entry in listed if entry.position > position][:limit]
 
@@ -45,11 +45,11 @@ def reported(holdfast: Holdfast, bank: ListingBank) -> dict[str, str]:
     }
 
 
-def forgotten_payout(
+def lost_payout(
     bank: ListingBank, shop: str, withdrawal: str, amount: int, *, status: BankStatus = BankStatus.SETTLED
 ) -> str:
     """Add a payout that the bank has made and the database has lost; return its end-to-end id."""
     id_ = key_id("payout", shop, withdrawal).hex
-    bank.words[id_] = status
+    bank.statuses[id_] = status
     bank.amounts[id_] = (amount, "CNY")
     return id_
