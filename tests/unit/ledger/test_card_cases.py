@@ -122,7 +122,7 @@ def test_a_named_refund_stays_with_its_seller_beside_a_surplus():
 
 
 def test_a_named_refund_costs_nothing_until_its_own_line_is_booked():
-    """The only refund line is that of B's declared refund. Both sellers share the dispute."""
+    """The provider has settled B's refund but not A's, so A bears only a share of the lost dispute."""
     cart = Cart()
     cart.request_refund(B=20_00)
     cart.notify("declared", "refund refunded", 20_00)

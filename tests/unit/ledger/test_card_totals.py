@@ -272,7 +272,7 @@ def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
 
 
 def test_a_declared_refund_is_borne_once_if_its_notice_has_shares():
-    """B bears the won dispute until its chargeback is reversed."""
+    """A's refund is both requested and notified, but costs A only 20.00; the chargeback falls on B."""
     order = Cart()
     order.request_refund(A=20_00)
     order.notify("declared", "refund refunded", 20_00, A=20_00)
@@ -308,7 +308,7 @@ def test_a_short_payment_counts_as_the_line_of_a_declared_refund():
     assert order.sellers_keep() == {"A": 30_00, "B": 30_00}
 
 
-def test_a_refund_without_a_line_leaves_a_won_dispute_its_chargeback():
+def test_unsettled_refund_does_not_shift_a_chargeback_from_the_disputed_seller():
     order = Cart()
     order.notify("dashboard", "refund refunded", 10_00, A=10_00)
     order.notify("dispute", "dispute won", 20_00, B=20_00)
@@ -378,7 +378,7 @@ def test_the_notice_of_a_refund_paid_another_way_freezes_nothing():
 
 
 def test_sellers_bear_no_part_of_what_is_booked_as_the_shops_cost():
-    """Of the deducted 40.00, the shop's 30.00 stay with the shop until the order is booked again."""
+    """The provider deducted 40.00, of which 30.00 is booked as the shop's cost, so A bears only 10.00."""
     totals, rooms = cart(a={"standing": 30_00}, deducted=40_00)
     booked = Position(credited_minor=90_00, rest_minor=-30_00)
 

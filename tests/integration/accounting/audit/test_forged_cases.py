@@ -240,7 +240,7 @@ def test_a_rejected_notice_cannot_be_stored(books):
         assert violations(connection, SIGNED) == [f"notice {books.shop.id}/{event.envelope.id}"]
 
 
-def test_a_notice_that_was_backdated_differs_from_its_message(books):
+def test_audit_detects_a_notice_dated_earlier_than_its_signed_message(books):
     with books.engine.connect() as connection:
         forge(connection, _notice("sent_at = sent_at - interval '1 second'"))
         [fault] = prove_inbox(connection, newest=None).broken

@@ -372,7 +372,7 @@ def test_rejection_after_a_booked_debit_is_previewed_but_fails_no_payment(bank, 
 
 
 def test_rejection_after_a_debit_applies_if_that_statement_is_refused(bank, add):
-    """That is why the preview shows both changes."""
+    """The preview cannot rely on the statement being accepted, so it shows both `settles` and `fails`."""
     file = written(bank, "w-1")
     bank.receive("first.xml", STATEMENT)
     revised = statement_of(debit("10.00", end_to_end_id="w-1"))

@@ -12,7 +12,7 @@ from tests.workflow_support.iso_connector import written
 
 
 def test_batch_debit_with_a_cancelled_payment_stays_unmatched_before_finalization(bank):
-    """That is the entry that release 0.11 published for it."""
+    """Until `migrate --finalize`, the debit is published with kind `other`, as in version 0.11."""
     file = written(bank, "w-1", "w-2", "w-3")
     debit = iso.Entry("20.00", "DBIT", code="PMNT/ICDT/ESCT", batch=file, servicer_reference="B-1")
     with unfinalized(bank.engine, "0148"):

@@ -128,7 +128,7 @@ def row(file, end_to_end_id):
         ("never stamped", DETECTED, False),
     ],
 )
-def test_archive_is_trusted_only_if_the_connector_outlived_the_lost_period(site, process, loss, is_proven):
+def test_archive_counts_as_complete_only_if_connector_ran_through_data_loss(site, process, loss, is_proven):
     site.completeness.stamp(is_last=process == "stops just before its end")
     site.lose(loss, until="now() - interval '1 minute'" if process == "stops after the loss" else "now()")
     if process == "never stamped":

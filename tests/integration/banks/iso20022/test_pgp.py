@@ -304,7 +304,7 @@ def test_armor_may_have_a_byte_order_mark(connector, pgp, configure, tmp_path):
     assert refusals(connector) == {}
 
 
-def test_a_message_that_is_not_decrypted_gets_its_cause(pgp, tmp_path, monkeypatch):
+def test_undecryptable_message_raises_an_error_that_names_the_cause(pgp, tmp_path, monkeypatch):
     monkeypatch.setattr("banks.iso20022.transport.pgp.MAX_FILE_BYTES", 100_000)
     (tmp_path / "keys").write_text(pgp.keys["ours"]["private"] + pgp.keys["locked"]["private"])
     terms = pgp.terms(key_file=tmp_path / "keys")

@@ -272,7 +272,7 @@ def test_broker_that_accepts_connections_but_hangs_is_reported(
 
 @pytest.mark.release
 def test_a_slow_broker_is_checked_to_the_end(cli: Holdfast, broker_url: str, monkeypatch) -> None:
-    """The topology takes hundreds of round trips, each of which the broker answers."""
+    """At 35 ms per round trip, the topology check still completes and warns that the broker is slow."""
     port = urlsplit(broker_url).port
     with running_proxy({"broker": Route(port, round_trip_ms=35)}) as proxy:
         monkeypatch.setenv("HOLDFAST_BROKER_URL", broker_url.replace(f":{port}", f":{proxy.ports['broker']}"))

@@ -43,7 +43,7 @@ def relay(copies, engine):
 
 
 @pytest.mark.parametrize("survives", [True, False])
-def test_there_is_no_gap_if_a_relay_was_connected_until_the_loss(copies, relay, survives):
+def test_data_loss_records_no_stream_gap_if_the_relay_stayed_connected(copies, relay, survives):
     assert lose_data(copies, relay, survives=survives).gap is None
 
 

@@ -74,7 +74,7 @@ def test_skipped_day_needs_continuous_balances_and_numbers_or_non_daily_statemen
 
 
 @pytest.mark.parametrize(("is_daily", "missing"), [(True, [22]), (False, [])])
-def test_days_since_the_newest_statement_are_missing_only_with_daily_statements(is_daily, missing):
+def test_days_after_the_last_statement_are_flagged_only_if_statements_are_daily(is_daily, missing):
     calendar = StatementCalendar({date(2026, 12, 21)}, every_business_day=is_daily)
     for statements in ([], [closed(18, number=41)]):
         found = days_without_statement(an_account(), statements, today=date(2026, 12, 23), calendar=calendar)

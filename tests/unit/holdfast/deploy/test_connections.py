@@ -52,6 +52,6 @@ def test_doctor_counts_a_pool_for_every_process_with_a_login():
     assert sum(process.role is not None for process in PROCESSES.values()) == POOLS
 
 
-def test_the_trial_server_allows_one_process_of_each_kind():
+def test_trial_max_connections_suffices_for_one_process_of_each_kind():
     [allowed] = re.findall(r"max_connections=(\d+)", WRITTEN["servers.yaml"])
     assert len(NAMES) * per_process() + OTHERS <= int(allowed)

@@ -219,7 +219,7 @@ def test_shortened_iv_or_tag_is_refused(part: int) -> None:
 
 
 @given(st.text(max_size=300) | st.from_regex(r"[A-Za-z0-9_-]*(\.[A-Za-z0-9_-]*){4}", fullmatch=True))
-def test_arbitrary_text_is_refused_without_another_exception(token: str) -> None:
+def test_opening_arbitrary_text_always_raises_sealed_refused(token: str) -> None:
     refused(token)
 
 

@@ -72,7 +72,7 @@ def test_ten_forged_signatures_for_eight_keys_cost_sixteen_checks(monkeypatch: p
 def test_two_signatures_by_any_of_eight_keys_verify_within_the_check_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Also if one of the two is by an unknown key, and whichever key matched last."""
+    """The limit also holds if one signer is unknown, and whichever key is tried first."""
     stranger = Ed25519PrivateKey.generate()
     for first_key in (None, "key-0", "key-5", "gone"):
         for signers in [*permutations(EIGHT, 2), *((stranger, private) for private in EIGHT)]:

@@ -77,7 +77,7 @@ def test_a_due_hold_is_released_with_the_new_credit(harness: Harness) -> None:
     assert types(credited_again(harness, order)) == ["hold.released", "order.funded"]
 
 
-def test_frozen_charged_back_hold_needs_both_resolution_and_new_credit(harness: Harness) -> None:
+def test_frozen_charged_back_hold_is_released_only_after_resolution_and_new_credit(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)

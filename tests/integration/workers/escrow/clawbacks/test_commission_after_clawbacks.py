@@ -183,7 +183,7 @@ UPGRADES = {
 @pytest.mark.release
 @pytest.mark.parametrize("history", UPGRADES)
 def test_fee_split_booked_by_0_10_1_is_kept_until_reversed(harness, monkeypatch, history):
-    """That release took 7.00 of the commission for 30.00."""
+    """Version 0.10.1 took 7.00 from the commission when a chargeback or refund reversed 30.00."""
     by_card, booked, later, ends_with = UPGRADES[history]
     shop = new_shop(harness, by_card=by_card)
     order = released_order(shop)

@@ -75,7 +75,7 @@ CASES = [
 ]
 
 
-def test_sql_reads_the_same_commission_and_rounds_it_up(engine):
+def test_sql_commission_and_its_ceiling_agree_with_the_python_calculation(engine):
     with engine.connect() as connection:
         for commission, refunded, excess in CASES:
             hold = asdict(commission) | {"refunded_minor": refunded}

@@ -115,7 +115,7 @@ def test_later_refund_request_moves_the_deduction_to_the_named_seller(shop):
     assert shop.surplus() == 0
 
 
-def test_two_resolutions_in_one_batch_absorb_the_orders_chargeback(shop):
+def test_two_dispute_refunds_in_one_batch_are_offset_against_the_chargeback(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     ids = {"s-1": fresh("d"), "s-2": fresh("d")}
     for seller, id_ in ids.items():

@@ -306,7 +306,7 @@ def test_netted_refund_is_owed_again_if_the_buyer_later_pays_it(
 
 
 def test_repaid_netted_refund_is_not_payable_to_the_shop(make_harness, shop):
-    """The command that restores the refund is lost, so the overdue scan does it."""
+    """The command that makes the refund owed again is dropped, so the overdue scan must recover it."""
     _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
     shop.harness.commands = []

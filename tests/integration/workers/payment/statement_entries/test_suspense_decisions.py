@@ -29,7 +29,7 @@ def paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
 
 
 def test_two_operators_assign_a_debit_to_its_credit(cli: Holdfast, harness: Harness) -> None:
-    """Until then the orders with its reference wait. Then it reduces the hold, or reverses nothing."""
+    """The release waits for the decision: the debit either reduces the hold or reverses no credit."""
     shop = harness.a_shop()
     for named in (True, False):
         order, line = paid_order(harness, shop)

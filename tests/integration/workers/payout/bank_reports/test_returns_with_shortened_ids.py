@@ -78,7 +78,7 @@ def payout(cli, make_harness):
     books_are_right(cli)
 
 
-def test_credit_with_a_shortened_id_is_suggested_and_returns_the_payout_once(payout):
+def test_credit_quoting_truncated_payout_id_is_suggested_as_return_and_booked_once(payout):
     id_ = payout.id
     first, *others = fitting = [
         payout.credit(5_000, end_to_end_id=id_[:31]),

@@ -244,7 +244,7 @@ def test_erased_seller_is_on_the_to_do_list_while_money_remains(harness, platfor
     assert to_do(harness, seller) == []
 
 
-def test_a_freeze_after_the_erasure_suspends_retention(harness, platform):
+def test_erased_sellers_bank_account_is_not_purged_while_the_seller_is_frozen(harness, platform):
     seller = a_paid_seller(harness, platform)
     erase(harness, platform, seller)
     _frozen(harness, platform, seller)

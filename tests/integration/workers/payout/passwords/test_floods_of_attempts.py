@@ -127,7 +127,7 @@ def test_withdrawal_behind_guesses_at_another_seller_is_decided_in_the_first_rou
 def test_many_concurrent_floods_do_not_starve_a_withdrawal(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch, flooding: str
 ) -> None:
-    """Each flood has an attempt for every round; the last request has the same chance as they have."""
+    """Each round checks a random subset of attempts; the withdrawal is paid before the floods run out."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     turns = 12
     paid = harness.a_seller(platform, available=10_000)

@@ -279,7 +279,7 @@ def test_request_reusing_a_lost_id_does_not_overtake_a_password_change(harness, 
 
 
 def test_replayed_password_change_is_reported_as_pending_until_it_is_decided(harness, platform):
-    """A relay that takes over the replay must wait for it."""
+    """The pending flag tells a relay that resumes the replay to wait for the password change."""
     seller = harness.a_seller(platform)
     change = platform.changes_password(seller, old=OLD, new=NEW)
     with replaying(harness):

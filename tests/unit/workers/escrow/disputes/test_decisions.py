@@ -311,7 +311,7 @@ def test_one_sellers_balance_does_not_cover_anothers_refund():
 @pytest.mark.parametrize(
     ("recovered", "fees_left", "recovered_left"), [(0, 77_00, 0), (5_00, 82_00, 0), (50_00, 97_00, 30_00)]
 )
-def test_an_advance_uses_recovered_money_before_fees(recovered, fees_left, recovered_left):
+def test_shop_advances_a_refund_from_recovered_funds_before_its_fees(recovered, fees_left, recovered_left):
     cover = RefundCover(100_00, recovered, advance_headroom_minor=500_00)
     cover.spend(RefundOf(RELEASED, 30_00, fee_minor=3_00, advance_minor=20_00))
     assert cover == RefundCover(fees_left, recovered_left, advance_headroom_minor=480_00)

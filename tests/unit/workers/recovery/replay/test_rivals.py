@@ -31,7 +31,7 @@ def refund(offset, outcome, *, booked_second):
     )
 
 
-def test_rejected_requests_do_not_hide_the_one_that_took_the_key():
+def test_event_that_took_a_lost_refunds_key_is_found_among_rejected_requests():
     lost = refund(0, Outcome.CONFLICT, booked_second=2_000)
     flood = [refund(offset, Outcome.REJECTED, booked_second=offset) for offset in range(1, 1_000)]
     taker = refund(1_000, Outcome.BOOKED, booked_second=1_000)
