@@ -215,7 +215,10 @@ def databases(run_folder: Path) -> Iterator[Databases]:
 
 @pytest.fixture(scope="session")
 def test_servers(run_folder: Path, databases: Databases) -> Iterator[TestServers]:
-    """The environment's RabbitMQ, else a private one; it boots for seconds, so only for tests that ask."""
+    """
+    Provide the RabbitMQ that the environment names, or else start a private one. Starting takes
+    seconds, so it happens only when a test requests this fixture.
+    """
     given = given_servers.broker_url()
     services = services_in(run_folder, broker=given is None, database=False)
     with _running(services, run_folder):

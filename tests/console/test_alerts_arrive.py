@@ -62,7 +62,10 @@ def test_a_failed_audit_and_a_waiting_proposal_reach_their_receivers(office, tmp
 
 
 def test_stopping_one_of_two_installations_raises_only_its_alert(office, tmp_path):
-    """Only each installation's exporter runs, with alert delays of 0; `make test-staging` runs it all."""
+    """
+    Of each installation only the exporter runs, and the alert delays are set to 0. `make
+    test-staging` runs complete installations.
+    """
     names = ("production", "staging")
     for name in names:
         assert main(["deploy", "write", str(tmp_path / name), "--installation", name]) == 0

@@ -117,7 +117,7 @@ def test_login_limit_is_per_client_address_and_ignores_forged_headers(office, pr
         assert colleague.log_in(office.ada.login, office.ada.password).url.path == "/"
 
 
-def test_an_idle_connection_stays_open(office):
+def test_console_keeps_an_idle_connection_open_beyond_the_default_five_seconds(office):
     with closing(http.client.HTTPConnection(urlsplit(office.url).netloc, timeout=30)) as connection:
         connection.request("GET", "/login")
         connection.getresponse().read()

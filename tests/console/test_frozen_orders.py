@@ -39,7 +39,7 @@ def url(database_url, broker_url):
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_a_frozen_order_shows_its_reason_instead_of_a_date(open_tab, url, shop, language):
+def test_frozen_order_shows_the_freeze_reason_instead_of_a_release_date(open_tab, url, shop, language):
     catalogue = CATALOGUES[language]
     phone = Phone(open_tab, url, add_link(shop.harness, shop.id, "s-1", locale=language), language)
     phone.sees("hold.card_from")
@@ -49,14 +49,14 @@ def test_a_frozen_order_shows_its_reason_instead_of_a_date(open_tab, url, shop, 
     phone.check("33-frozen-orders")
 
 
-def test_the_seller_is_not_promised_frozen_money(open_tab, url, shop):
+def test_seller_page_excludes_frozen_money_from_the_amount_the_seller_will_get(open_tab, url, shop):
     tab = open_tab(url, path=f"/#{add_link(shop.harness, shop.id, 's-1')}")
     expect(tab.get_by_text("€117.00 is frozen")).to_be_visible()
     expect(tab.get_by_text("you will get €18.00, which is €20.00 less €2.00 in fees")).to_be_visible()
     inspect(tab, "seller-frozen-orders")
 
 
-def test_the_statement_derives_the_sellers_part_of_a_chargeback(open_tab, url, shop):
+def test_statement_shows_a_chargeback_as_reversal_returned_fee_and_net_amount(open_tab, url, shop):
     phone = Phone(open_tab, url, add_link(shop.harness, shop.id, "s-1"))
     phone.follow("statement.title")
     reversal = phone.tab.get_by_role("listitem").filter(has_text=CATALOGUES["en"]["deduction.chargeback"])

@@ -116,7 +116,7 @@ def test_a_new_seller_gets_a_message_instead_of_empty_bars(visit):
     phone.check("36-chart-new-seller")
 
 
-def test_the_statement_is_shown_before_any_total_has_arrived(visit):
+def test_statement_is_shown_while_the_charts_totals_are_still_loading(visit):
     phone = visit()
     waiting = []
     phone.tab.route(TOTALS, lambda route: waiting.append(route))  # noqa: PLW0108 - takes no built-in

@@ -202,7 +202,7 @@ def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(
 
 
 @pytest.mark.release
-def test_an_enrolment_that_a_replay_holds_is_shown_as_waiting(open_tab, system, page, shop):
+def test_enrolment_delayed_by_a_message_replay_is_shown_as_waiting(open_tab, system, page, shop):
     phone = Phone(open_tab, page.url, page.a_link(shop, fresh("s")))
     phone.follow("enrol.title")
     phone.enter_iban("Ada Seller", IBAN)
@@ -276,7 +276,9 @@ def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, s
 
 
 @pytest.mark.release
-def test_wrong_passwords_lock_the_seller_and_leaving_closes_the_page(open_tab, page, shop, funded_sellers):
+def test_five_wrong_passwords_lock_the_seller_and_the_exit_link_ends_the_session(
+    open_tab, page, shop, funded_sellers
+):
     phone = Phone(open_tab, page.url, page.a_link(shop, funded_sellers[2], locale="de"), "de")
     phone.follow("withdraw.title")
     review(phone, "12,50 €")

@@ -190,7 +190,7 @@ def test_an_enrolled_seller_reviews_the_accounts_before_the_first_passkey(visit,
     add_account(phone)
 
 
-def test_protected_forms_still_use_the_passkey_after_the_requirement_ends(visit, system, page):
+def test_enrolled_seller_still_needs_the_passkey_after_the_shop_stops_requiring_one(visit, system, page):
     shop = page.a_shop("--require-passkey", "--scheduled-payouts")
     seller = fresh("s")
     sell(shop, seller, 10_000)
@@ -258,7 +258,7 @@ def test_seller_moves_to_a_new_phone_with_the_old_passkeys_approval(visit, shop,
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_replacing_a_passkey_warns_each_time_not_to_overwrite_the_current(visit, shop, language):
+def test_every_passkey_replacement_attempt_warns_not_to_overwrite_the_current_passkey(visit, shop, language):
     phone = visit(shop, fresh("s"), language)
     device = enrol(phone)
     phone.open("/passkey/replace", "passkey.replace")
@@ -333,7 +333,7 @@ def test_browser_that_allows_one_prompt_per_tap_asks_for_another_tap(visit, shop
 
 
 @pytest.mark.parametrize("algorithm", [-8, -257], ids=["EdDSA", "RS256"])
-def test_a_device_with_another_algorithm_registers_and_signs(visit, shop, algorithm):
+def test_eddsa_or_rs256_passkey_can_be_registered_and_used(visit, shop, algorithm):
     phone = visit(shop, fresh("s"))
     phone.tab.evaluate(ONLY_ALGORITHM, algorithm)
     enrol(phone)
@@ -411,7 +411,7 @@ def test_a_reload_does_not_create_a_second_passkey(visit, shop):
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_a_reset_after_a_lost_phone_sets_both_factors(visit, system, shop, language):
+def test_reset_after_a_lost_phone_sets_a_new_password_and_a_new_passkey(visit, system, shop, language):
     seller = fresh("s")
     phone = visit(shop, seller, language)
     enrol(phone).remove()
@@ -474,7 +474,7 @@ def test_page_opened_by_ip_address_links_to_localhost_for_passkeys(visit, page, 
     enrol(phone)
 
 
-def test_page_without_a_host_name_blames_its_address_not_the_device(visit, system, shop):
+def test_page_without_a_host_name_explains_that_passkeys_fail_at_its_address(visit, system, shop):
     seller = fresh("s")
     enrol(visit(shop, seller))
     with serving_page(system.environment["HOLDFAST_DATABASE_URL"], system.broker_url) as address:

@@ -204,7 +204,7 @@ def check_other_sellers(phone, market, language):
         ({"locale": "de-AT"}, "en-US", "de", "€ 84,55"),
     ],
 )
-def test_the_link_chooses_the_language_and_otherwise_the_browser(
+def test_page_language_comes_from_the_link_or_else_from_the_browser(
     open_tab, url, market, *, link, browser, language, amount
 ):
     phone = Phone(open_tab, url, market.link("new", **link), language, locale=browser)
@@ -215,7 +215,9 @@ def test_the_link_chooses_the_language_and_otherwise_the_browser(
 @pytest.mark.parametrize(
     ("locale", "date"), [("pt_BR", "5 de mar. de 2026"), ("fr", "5 mars 2026"), ("fa-IR", "5 مارس 2026")]
 )
-def test_an_untranslated_language_keeps_formats_that_the_form_can_read(open_tab, url, market, locale, date):
+def test_untranslated_locale_gets_local_dates_and_amounts_that_the_form_can_parse(
+    open_tab, url, market, locale, date
+):
     phone = Phone(open_tab, url, market.link("ada", locale=locale))
     phone.sees("balance.available")
     shown = phone.tab.evaluate("""async () => {
@@ -412,7 +414,7 @@ TYPED = [
 ]
 
 
-def test_amounts_are_read_as_people_type_them(open_tab, url):
+def test_amount_parser_handles_typed_amounts_under_either_decimal_separator(open_tab, url):
     read = open_tab(url).evaluate(
         """async cases => {
             const { parseAmount } = await import("/static/parsing.js");

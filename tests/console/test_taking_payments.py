@@ -7,7 +7,7 @@ from tests.workflow_support import iso_files as iso
 from tests.workflow_support.takes import answering, connector_by_hand
 
 
-def test_payment_file_is_downloaded_checked_and_then_stopped(open_tab, office, tmp_path):
+def test_payment_file_is_downloaded_and_its_signer_is_warned_after_a_payout_pause(open_tab, office, tmp_path):
     with connector_by_hand(office.harness.engine, tmp_path) as connector, answering(connector):
         connector.pay("27b25d14a0c35e7f9b1d4c6e8f0a2b3c", 4_000)
         connector.pay("5c1e9a7b3d2f5048a6c8e0b2d4f61a3e", 125_050)

@@ -108,7 +108,10 @@ def test_temporarily_read_only_primary_is_reported_as_an_outage(
 def test_switchover_with_the_old_primary_still_running_loses_no_order(
     faulty_site: FaultySite, pair: PostgresPair
 ) -> None:
-    """The old primary's sessions stay open and fail every write with 25006, so workers must discard them."""
+    """
+    Sessions on the old primary stay open, but every write fails as read-only (SQLSTATE 25006), so
+    the workers must discard those sessions.
+    """
     child, before = start_under_load(faulty_site)
     pair.switch_over()
     after = faulty_site.orders(ORDERS)

@@ -82,7 +82,7 @@ def test_release_racing_a_refund_without_row_locks_is_detected(
     scratch_database_url: str,
     sabotaged: bool,  # noqa: FBT001
 ) -> None:
-    """Both transactions read the hold before either changes it."""
+    """Without row locks, the release and the refund both read the hold before either changes it."""
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -154,7 +154,10 @@ def test_an_order_acknowledged_before_its_commit_is_counted_as_lost(
 def test_an_event_published_without_confirm_is_counted_as_lost(
     harness: Harness, broker_url: str, publisher_class: type[Publisher], lost: int
 ) -> None:
-    """The shop's queue is missing, which only a publisher that checks the broker's answer notices."""
+    """
+    The shop's queue does not exist. Only a publisher that checks the broker's confirmation notices
+    that the event was not delivered.
+    """
     declaring.apply(broker_url, DAY_SECONDS)
     shop = harness.a_shop(state="suspended")
     with harness.engine.begin() as connection:
@@ -189,13 +192,16 @@ class PowerCut(BaseException):
 
 
 @pytest.mark.parametrize(("sabotaged", "free_guesses"), [(False, 0), (True, 1)])
-def test_password_guess_escapes_the_count_only_if_counted_after_its_check(
+def test_wrong_password_is_counted_even_if_the_process_crashes_after_checking_it(
     harness: Harness,
     monkeypatch: pytest.MonkeyPatch,
     sabotaged: bool,  # noqa: FBT001 - a parameter of the test
     free_guesses: int,
 ) -> None:
-    """An attacker who could crash the process after each check would have unlimited guesses."""
+    """
+    If attempts were counted only after the check, an attacker who can crash the process would have
+    unlimited guesses. The sabotaged case shows one such uncounted guess.
+    """
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=1_000)
     check = password_handlers._check

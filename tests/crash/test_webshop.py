@@ -160,7 +160,9 @@ def paid(orders):
     return {f"o-{number}" for number in range(orders) if number % 10}
 
 
-def test_each_funded_order_ships_once_and_the_books_equal_holdfasts(shop, system, broker):
+def test_webshop_ships_each_funded_order_once_and_matches_holdfasts_balances_despite_kills(
+    shop, system, broker
+):
     shop.column(f"ALTER TABLE shipments ADD CONSTRAINT failing CHECK (order_id <> '{STUCK}')")
     for turn, victim in enumerate(VICTIMS):
         numbers = range(ORDERS * turn // len(VICTIMS), ORDERS * (turn + 1) // len(VICTIMS))

@@ -50,10 +50,13 @@ def test_go_example_connects_pays_enrols_and_withdraws(system: System, tmp_path:
 
 
 @pytest.mark.parametrize("program", [_PHP, _JAVA], ids=["php", "java"])
-def test_broker_with_an_untrusted_certificate_gets_no_password(
+def test_php_and_java_examples_refuse_a_broker_with_an_untrusted_certificate(
     system: System, tmp_path: Path, program: list[str]
 ) -> None:
-    """By default, their libraries would connect without TLS, or accept any certificate."""
+    """
+    By default, the PHP and Java AMQP libraries would connect without TLS or accept any certificate,
+    and so reveal the broker password.
+    """
     client = Client(system, tmp_path, program)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*ThrowawayCa(tmp_path, "nobody").issue("127.0.0.1"))

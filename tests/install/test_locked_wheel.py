@@ -6,7 +6,7 @@ from tests.install.environments import CHECKOUT, assert_demo_pays_out, build_whe
 
 
 @pytest.mark.timeout(900)
-def test_the_installed_wheel_reaches_a_payout(tmp_path, tmp_path_factory):
+def test_demo_completes_a_payout_from_the_wheel_with_locked_dependencies(tmp_path, tmp_path_factory):
     folder = tmp_path_factory.mktemp("environment")
     install(folder / "venv", "--require-hashes", "--no-deps", "-r", CHECKOUT / "requirements/runtime.lock")
     programs = install(folder / "venv", "--no-index", build_wheel(folder))

@@ -6,7 +6,7 @@ from tests.workflow_support.events import bank_credited, credit_data, order_data
 ORDERS = 2_000
 
 
-def test_ledger_check_is_not_quadratic_and_finds_one_wrong_hold(clock, harness):
+def test_ledger_invariant_query_is_not_quadratic_and_detects_one_corrupted_hold(clock, harness):
     shop = harness.a_shop(fee_bps=100)
     orders = [order_data() for _ in range(ORDERS)]
     harness.send_orders(*(order_paid(shop, order) for order in orders))

@@ -66,14 +66,14 @@ def compose_services(folder, *options, **variables):
     return json.loads(done.stdout)["services"]
 
 
-def test_compose_gives_each_process_its_file(secret_files, tmp_path):
+def test_compose_gives_each_process_the_variables_of_its_secrets_file(secret_files, tmp_path):
     services = compose_services(tmp_path, "--profile", "*")
     assert services.keys() == {*NAMES, *(job.name for job in JOBS), "fetch", "prometheus", "grafana"}
     for name in NAMES:
         assert secret_files.environment(name).items() <= services[name]["environment"].items()
 
 
-def test_compose_needs_nothing_of_an_optional_service(secret_files, tmp_path):
+def test_compose_loads_without_the_secrets_files_of_optional_services(secret_files, tmp_path):
     for process in PROCESSES.values():
         if process.optional:
             secret_files.path(process.name).unlink()

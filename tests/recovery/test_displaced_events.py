@@ -133,7 +133,10 @@ def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, 
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_requests_deferred_to_the_second_replay_pass_are_checked_for_displacement(system, postgres):
-    """Their money is in a lost order, which stays unheld for as long as the escrow worker is down."""
+    """
+    The lost withdrawal is deferred because its money comes from a lost order, which gets no hold
+    while the escrow worker is down.
+    """
     site = Site(system, postgres)
     shop = site.shop
     site.enrol("a", "b")

@@ -71,7 +71,7 @@ def lose_both_servers(system, postgres, broker, processes, moment):
     system.holdfast_of_the_owner(("recover", "declare", "--since", moment.isoformat(), "--why", "lost"))
 
 
-def test_a_lost_order_and_a_lost_dispute_come_back(system, postgres, broker, tmp_path):
+def test_example_shop_resends_an_order_and_a_dispute_lost_in_a_restore(system, postgres, broker, tmp_path):
     api = Api(system.environment, tmp_path)
     webhooks = Process("webhooks", forked_command("webhooks"), system.environment, tmp_path)
     processes = [api, webhooks, *(system.processes[name] for name in WORKERS)]

@@ -117,12 +117,12 @@ def test_ledger_from_a_dump_is_detected_and_correct_after_rollup_rebuild(
 
 @pytest.mark.release
 @pytest.mark.timeout(240)
-def test_rollup_rebuild_needs_the_owner_and_chains_every_posting(
+def test_rollup_rebuild_needs_the_owner_login_and_leaves_no_posting_out_of_the_hash_chain(
     database_url: str, young_server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """
-    Each role has its own login, and the new server's transaction ids pass the old one's before the relay
-    runs.
+    Each database role has its own login. Before the relay runs, the new server's transaction ids
+    overtake the old server's, which must not hide any posting from the hash chain.
     """
     with database_engine(database_url) as engine:
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:

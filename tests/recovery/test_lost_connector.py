@@ -77,7 +77,7 @@ def test_after_a_lost_machine_each_seller_is_paid_once(site, kept, statement_com
 
 @pytest.mark.release
 @pytest.mark.parametrize("connector", ["keeps running", "is killed", "is stopped first", "was just upgraded"])
-def test_beside_a_surviving_connector_payouts_resume_by_themselves(site, connector):
+def test_payouts_resume_automatically_if_the_connectors_folders_survive_the_restore(site, connector):
     system = site.open().system
     if connector == "was just upgraded":
         site.connector.kill()
@@ -103,8 +103,11 @@ def test_beside_a_surviving_connector_payouts_resume_by_themselves(site, connect
 
 
 @pytest.mark.release
-def test_a_complete_replay_does_not_resume_payouts_from_an_older_folder(site):
-    """The broker survives, and has the statement's debits too. The connector was restored as well."""
+def test_payouts_stay_stopped_after_a_complete_replay_if_the_connectors_folder_is_outdated(site):
+    """
+    The database and the connector's folder are restored from backups, while the broker survives
+    with the statement's debits. Payouts resume once operators confirm the bank's list of payments.
+    """
     system = site.open().system
     _, statement = pay_both(site)
     site.deliver(statement)
@@ -123,7 +126,7 @@ def test_a_complete_replay_does_not_resume_payouts_from_an_older_folder(site):
 
 
 @pytest.mark.release
-def test_a_snapshot_of_the_whole_machine_is_declared_as_a_loss(site):
+def test_declaring_data_loss_after_restoring_a_machine_snapshot_pays_each_seller_once(site):
     system = site.open().system
     requests, statement = pay_both(site)
     site.restore_database(stopping=EVERYTHING)
@@ -180,7 +183,10 @@ def test_lost_payout_does_not_settle_a_withdrawal_that_reuses_its_id(site):
 
 @pytest.mark.release
 def test_lost_payout_with_an_unknown_withdrawal_id_is_charged_to_its_seller(site):
-    """The seller withdrew on the seller page, and the shop had not fetched that event yet."""
+    """
+    The withdrawal id can be unknown if the seller withdrew on the seller page and the shop had not
+    fetched that event before the restore.
+    """
     system = site.open(with_copy=True).system
     shop = site.shop
     site.pay("w-1", "s-a", 20_000)

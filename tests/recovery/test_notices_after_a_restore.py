@@ -12,7 +12,7 @@ from tests.workflow_support.system_cards import Provider
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-def test_lost_notice_freezes_again_without_overriding_a_newer_notice(system, postgres):
+def test_replayed_dispute_notice_freezes_its_hold_again_but_overrides_no_newer_notice(system, postgres):
     site = Site(system, postgres, "--period-starts", "delivery", "--delivery-days", "90")
     shop = site.shop
     provider = Provider(system, site.shop)

@@ -135,7 +135,10 @@ def lose_the_registrations(system, postgres, kept, *others):
 @pytest.mark.release
 @pytest.mark.timeout(1200)
 def test_restore_does_not_let_a_thief_bypass_a_passkey(system, postgres, api):
-    """One shop keeps its passkey requirement. Two lose it; operators restore one before the replay."""
+    """
+    Of three shops, one still requires passkeys after the restore and two have lost that setting.
+    Operators turn the setting on again for one of the two during the replay.
+    """
     markets = [Market(*a_shop_with_schedules(system, api)) for _ in range(3)]
     restore_point = lose_the_registrations(system, postgres, *markets)
 

@@ -84,7 +84,10 @@ def test_withdrawals_keep_their_outcomes_after_a_queued_refund_and_lost_verifica
 
 @pytest.mark.timeout(600)
 def test_withdrawals_that_raced_a_release_keep_their_outcomes_after_a_restore(system, postgres):
-    """Ada's release came before her withdrawal's decision. Ben's came after, so he asked again."""
+    """
+    Ada's hold was released before her withdrawal was decided, so she was paid. Ben's hold was
+    released after his withdrawal was rejected, so he withdrew again.
+    """
     shop = system.a_shop()
     escrow = system.processes["escrow"]
     payout = system.processes["payout"]

@@ -107,7 +107,7 @@ def test_debits_reveal_the_rollback_and_each_seller_is_paid_once(site, write_sta
 
 @pytest.mark.release
 @pytest.mark.parametrize("statement_comes", ["before", "after"])
-def test_declaring_the_loss_again_pays_each_seller_once(site, statement_comes):
+def test_declaring_data_loss_again_after_a_storage_rollback_pays_each_seller_once(site, statement_comes):
     request = pay_after_a_snapshot(site)
     statement = write_batch_debits(site)
     restore_from_the_snapshot(site)

@@ -117,7 +117,7 @@ def test_table_is_written_only_by_its_owning_package():
         "from infra.postgres import bulk, tables\nbulk.insert_rows(connection, tables.holds, rows)",
     ],
 )
-def test_a_write_from_another_package_is_found(code):
+def test_ownership_check_detects_a_write_to_another_packages_table(code):
     modules = {path: ast.parse(code) for path in ("workers/relay/store.py", "workers/escrow/holds/store.py")}
     assert foreign_writes(modules) == ["workers/relay/store.py writes holds"]
 
@@ -182,7 +182,7 @@ def test_shared_sql_predicate_is_not_copied_to_other_modules(pattern, homes):
     assert found == {*homes, "accounting/audit/invariants/conditions.py"}
 
 
-def test_shared_sql_expressions_are_defined_only_in_facts_and_the_audit():
+def test_shared_sql_expressions_appear_only_in_the_facts_module_audit_and_table_definitions():
     spelled = re.compile(
         r"coalesce\(\S*open_minor,|amount_minor - \S*refunded_minor|funded_at IS (NOT )?NULL"
     )

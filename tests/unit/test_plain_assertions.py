@@ -47,7 +47,7 @@ def test_no_test_hides_a_comparison_in_a_tuple():
         "assert (code, out and 'ok' in out) == expected",
     ],
 )
-def test_a_hidden_comparison_is_found(source):
+def test_checker_flags_a_comparison_nested_in_an_asserted_tuple_or_list(source):
     assert list(find_hidden_comparisons(source)) == [1]
 
 
@@ -59,5 +59,5 @@ def test_a_hidden_comparison_is_found(source):
         "assert ('warning' in err) == is_late",
     ],
 )
-def test_a_plain_assertion_passes(source):
+def test_checker_accepts_assertions_without_a_comparison_nested_in_a_tuple(source):
     assert list(find_hidden_comparisons(source)) == []

@@ -23,7 +23,7 @@ VECTORS = [
 
 
 @pytest.mark.parametrize("derive", [references.derive_reference, client_references.derive_reference])
-def test_derived_references_never_change(derive):
+def test_client_and_api_derive_bank_references_that_match_the_pinned_values(derive):
     assert [(*given, derive(*given)) for *given, _ in VECTORS] == VECTORS
     assert {derive(prefix, "acme", "o-1") for prefix in ("", "NINECHARS", "AC-ME")} == {None}
 

@@ -34,7 +34,7 @@ def exposing_rows(scope):
             yield name
 
 
-def test_no_untyped_row_leaves_its_module():
+def test_no_module_exposes_an_untyped_database_row_except_the_listed_generic_helpers():
     found = {f"{path}: {name}" for path, tree in sources().items() for name in exposing_rows(tree)}
     assert found == _GENERIC, "use a NamedTuple or dataclass: `Record(**row._asdict())`"
 
@@ -48,5 +48,5 @@ def test_no_untyped_row_leaves_its_module():
         "found = Row[Any]",
     ],
 )
-def test_an_untyped_row_is_found(source):
+def test_checker_flags_an_untyped_database_row_in_a_signature_field_or_alias(source):
     assert list(exposing_rows(ast.parse(source))) == ["found"]

@@ -40,7 +40,10 @@ def files(tmp_path_factory):
 
 
 def test_wheel_has_every_file_of_its_packages(files):
-    """Migrations, templates and scripts are read, not imported, so no import would miss them."""
+    """
+    Migrations, templates and scripts are read as files, so an import check would not notice
+    that one is missing from the wheel.
+    """
     listed = subprocess.run(
         ["git", "ls-files", *PACKAGES], cwd=CHECKOUT, capture_output=True, text=True, check=True
     )

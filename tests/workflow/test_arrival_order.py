@@ -139,7 +139,7 @@ def test_refund_waits_for_queued_orders_before_being_rejected_as_unknown_order(s
 
 
 @pytest.mark.release
-def test_failing_dispute_blocks_its_order_but_a_forged_dispute_does_not(system):
+def test_dispute_that_fails_processing_blocks_the_release_but_a_forged_dispute_does_not(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
     other = an_order()
@@ -261,7 +261,7 @@ def test_dispute_resolution_releases_nothing_while_an_earlier_refund_is_queued(s
 
 
 @pytest.mark.release
-def test_the_refund_period_is_evaluated_at_arrival(system):
+def test_refund_deadline_applies_to_arrival_at_the_broker_not_to_processing_time(system):
     shop, order = a_shop_with_released_money(system, "--refund-days", "8")
     ends_at = datetime.fromisoformat(shop.wait_for_event("hold.released").data["released_at"])
     ends_at += timedelta(seconds=8)

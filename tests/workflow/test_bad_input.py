@@ -351,8 +351,9 @@ def test_bank_event_with_invalid_data_is_quarantined(system: System) -> None:
 
 
 @pytest.mark.parametrize("queue", ["escrow.release", "escrow.hold", "payout.bank", "payout.password"])
-def test_forged_internal_command_is_dead_lettered(system: System, queue: str) -> None:
-    """Someone with a broker login publishes directly to an internal queue."""
+def test_malformed_command_published_directly_to_an_internal_queue_is_dead_lettered(
+    system: System, queue: str
+) -> None:
     body = json.dumps({"nonsense": fresh("x"), "hold_ids": [base64.b64encode(b"x").decode()]}).encode()
     outside = Amqp(system.broker_url)
     outside.publish(

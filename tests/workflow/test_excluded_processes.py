@@ -43,7 +43,7 @@ def change(database_url):
     [NEWER, "UPDATE alembic_version SET version_num = '0058'", "ALTER TABLE deployment RENAME TO moved"],
     ids=["expanded", "restored from an old backup", "unreadable"],
 )
-def test_schema_check_stops_a_process_only_when_its_release_is_excluded(
+def test_schema_check_stops_a_process_only_once_a_newer_version_is_finalized(
     change, database_url, monkeypatch, problem
 ):
     monkeypatch.setattr(runner, "_EXCLUSION_SECONDS", 0.01)
@@ -63,7 +63,7 @@ def test_schema_check_stops_a_process_only_when_its_release_is_excluded(
 
 
 @pytest.mark.release
-def test_every_process_type_exits_2_once_a_newer_release_is_finalized(
+def test_running_processes_exit_with_code_2_once_a_newer_version_is_finalized(
     change, database_url, broker_url, tmp_path
 ):
     environment = {

@@ -55,7 +55,7 @@ def test_webhook_id_that_differs_from_the_event_id_is_refused(system: System, sh
     assert reason_for(system, other.body) == "webhook_id_mismatch"
 
 
-def test_a_replay_after_the_window_is_refused(system: System, shop: Shop) -> None:
+def test_message_signed_more_than_30_days_ago_is_quarantined_as_stale(system: System, shop: Shop) -> None:
     message = shop.message(shop.event("order.paid", order_data()))
     month_ago = int(time.time()) - 30 * 86_400 - 60
     event_id = json.loads(message.body)["id"]
@@ -89,7 +89,9 @@ def test_quarantine_records_only_a_sender_authenticated_by_signature_or_broker(
 
 
 @pytest.mark.parametrize("queue", ["payment.bank", "payout.withdrawal", "escrow.dispute", "payout.seller"])
-def test_a_replay_on_another_queue_has_no_second_effect(system: System, shop: Shop, queue: str) -> None:
+def test_copy_of_an_order_published_to_another_queue_is_quarantined_and_not_held_again(
+    system: System, shop: Shop, queue: str
+) -> None:
     """The copy bypasses the exchange and is published directly to the queue."""
     order = order_data()
     message = shop.message(shop.event("order.paid", order))

@@ -92,7 +92,7 @@ def every_request(client):
 # --- answers ---
 
 
-def test_a_rejected_credit_is_accepted_under_a_new_idempotency_key(system, api):
+def test_seller_credit_rejected_as_over_limit_needs_a_new_idempotency_key_after_a_limit_rise(system, api):
     shop, signer = an_http_shop(system, api)
     order = shop.order()
     key = fresh("e")
@@ -148,7 +148,7 @@ def test_order_response_equals_the_event_in_the_queue_and_feed(shop, signer):
     wait_until(lambda: response.json() in shop.feed()[0], what="the feed has the event")
 
 
-def test_a_repeat_gets_the_first_answer_and_causes_no_event(system, shop, signer):
+def test_repeated_request_gets_the_original_response_and_emits_no_new_event(system, shop, signer):
     order = shop.order()
     key = fresh("e")
     first = shop.ask("order.paid", order, key)
@@ -278,7 +278,7 @@ def test_repeated_withdrawal_gets_its_original_pending_response_after_approval(s
     assert answer(shop.get("statement", seller_id="s-1", **period), "statement.reported")["closing"] == 0
 
 
-def test_repeated_seller_event_gets_the_response_stored_by_an_earlier_release(system, shop, signer):
+def test_repeated_seller_event_gets_the_response_stored_by_an_earlier_version(system, shop, signer):
     key, data = signer.seals({"seller_id": fresh("s")}, password=PASSWORD, new_password=PASSWORD)
     first = shop.ask("seller.password_changed", data, key)
     move = "UPDATE inbox SET source = %s WHERE event_id = %s"
@@ -300,7 +300,7 @@ def test_queries_write_nothing(system, shop):
     assert published(system, shop) == before
 
 
-def test_a_posted_query_is_answered_until_its_answer_expires(system, shop):
+def test_repeating_a_query_after_its_stored_response_has_expired_gets_422(system, shop):
     key = fresh("e")
     data = {"request_id": "q-1"}
     first = shop.ask("balance.requested", data, key)
@@ -466,7 +466,7 @@ def test_a_signed_event_is_passed_on_byte_for_byte(system, api, shop, signer):
     ] == [message.body]
 
 
-def test_a_signed_batch_lists_answers_and_rejections(api, shop, signer):
+def test_response_to_a_signed_batch_lists_each_events_acceptance_or_rejection_in_order(api, shop, signer):
     orders = [shop.order(), shop.order(bank_reference="without the prefix"), shop.order()]
     events = [signer.event("order.paid", order) for order in orders]
     answer(post_signed(api, signer.message(events[0])), "order.held")

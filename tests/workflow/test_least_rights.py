@@ -160,7 +160,10 @@ def test_order_lifecycle_works_with_least_privilege(least_privilege_system: tupl
 def test_message_copied_to_a_wrong_queue_is_quarantined_without_retries(
     least_privilege_system: tuple[System, Gate], header: str
 ) -> None:
-    """RabbitMQ copies a message to the routing keys in its CC or BCC header; 3.10 even to forbidden ones."""
+    """
+    RabbitMQ copies a message to every routing key in its CC or BCC header. Version 3.10 does so
+    even for keys that the publisher may not write to.
+    """
     system, gate = least_privilege_system
     known = system.a_shop()
     user = access.shop_user(known.id, {"orders"})

@@ -75,7 +75,10 @@ def replaced_workers(system: System, tmp_path: Path, lost_stderr: int) -> Iterat
 def test_workers_hold_and_release_orders_while_their_stderr_is_not_read(
     system: System, replaced_workers: list[ProcessWithLostLog]
 ) -> None:
-    """The bank's feed, the relay and the workers all log at their start, and at their end."""
+    """
+    The bank feed, the relay and the workers all log at start-up and shutdown, so each of them
+    writes to its unread stderr during this test.
+    """
     shop = system.a_shop("--funding", "announced")
     # Each of these is a line in the log of its worker.
     for _ in range(5):

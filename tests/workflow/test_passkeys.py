@@ -71,7 +71,7 @@ def assert_withdrawals_reach_the_seller(system, http, shop, seller):
     assert sum(transfer["amount"] for transfer in paid) == 9_000
 
 
-def test_thiefs_requests_are_accepted_when_signed_with_the_sellers_passkey(shops):
+def test_every_passkey_protected_change_is_accepted_when_signed_with_the_sellers_passkey(shops):
     http, shop = shops
     for type_ in (type_ for type_, model in INBOUND.items() if "passkey_signature" in model.model_fields):
         seller = fresh("s")
@@ -89,7 +89,7 @@ def test_thief_without_the_passkey_can_only_withdraw_to_the_sellers_account(syst
 
 
 @pytest.mark.release
-def test_a_cancelled_reset_leaves_the_passkey_in_force(system, shops):
+def test_sellers_passkey_is_still_required_after_a_password_reset_is_cancelled(system, shops):
     http, shop = shops
     device = enrol(shop, "reset")
     add_account(shop, "reset", device)

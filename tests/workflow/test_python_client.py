@@ -118,7 +118,7 @@ def test_reused_id_is_rejected_while_the_original_answer_is_in_flight(shop):
         other.wait(other.publish("order.paid", shop.order("o-2"), event_id="e-1"))
 
 
-def test_client_works_with_a_store_that_lacks_add_request(shop):
+def test_client_works_with_a_custom_store_that_has_no_add_request_method(shop):
     class Minimal(SqliteStore):
         add_request = None
 
@@ -126,7 +126,7 @@ def test_client_works_with_a_store_that_lacks_add_request(shop):
         assert shop.client(store=store).request("order.paid", shop.order()).type == "order.held"
 
 
-def test_wait_finds_another_clients_answer_and_unhandled_events_are_redelivered(shop):
+def test_wait_returns_an_answer_that_another_client_received_and_left_unhandled(shop):
     sender = shop.client()
     other = shop.client()
     event_id = sender.publish("order.paid", shop.order())
@@ -148,7 +148,7 @@ def test_message_stays_in_the_queue_if_the_store_fails(shop):
     assert shop.client().wait(event_id).type == "order.held"
 
 
-def test_unverified_message_is_kept_until_the_keys_file_is_replaced(shop):
+def test_event_that_fails_signature_verification_is_delivered_once_the_keys_file_is_fixed(shop):
     right = shop.holdfast_keys.read_text()
     stale = json.loads(right)
     for jwk in (jwk for jwk in stale["keys"] if jwk["use"] == "sig"):
@@ -248,7 +248,7 @@ def test_program_for_version_0_2_runs_unchanged(shop):
     assert printed.split()[-1] in {"withdrawal.accepted", "withdrawal.pending"}
 
 
-def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
+def test_client_normalizes_numeric_ids_lower_case_currencies_and_null_fields_before_sending(shop):
     client = shop.client()
     order = shop.order(1001)
     held = client.request("order.paid", order | {"currency": "eur", "provider": None}, event_id="e-1")
@@ -259,7 +259,7 @@ def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
 
 
 @pytest.mark.release
-def test_prefix_change_keeps_only_the_references_of_accepted_orders(system, shop):
+def test_old_reference_prefix_is_refused_for_new_orders_but_kept_for_resent_accepted_ones(system, shop):
     prefix = f"N{shop.id[1:]}"
     old = shop.client(reference_prefix=shop.id)
     new = shop.client(reference_prefix=prefix)

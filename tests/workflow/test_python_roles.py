@@ -84,7 +84,9 @@ def test_request_returns_the_answer_or_raises_the_matching_error(shop, api):
 
 
 @pytest.mark.parametrize(("scope", "reason"), [("orders", "bad_signature"), ("sellers", "wrong_scope")])
-def test_unusable_key_makes_request_raise_but_not_publish(system, shop, api, scope, reason):
+def test_with_a_revoked_or_wrongly_scoped_key_request_raises_and_publish_is_quarantined(
+    system, shop, api, scope, reason
+):
     file = shop.folder / "old.key"
     order = shop.order()
     key = system.holdfast_json(

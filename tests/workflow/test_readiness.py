@@ -137,7 +137,10 @@ def test_readyz_reports_a_broker_alarm_that_blocks_publishers(
     alarm: Callable[[PrivateRabbitMQ], AbstractContextManager[None]],
     reason: str,
 ) -> None:
-    """Even an idle worker must report it: shops are blocked too, so the worker has nothing to publish."""
+    """
+    An idle worker must report the alarm too. The alarm also blocks shops, so no message arrives
+    that would make the worker publish and notice the block.
+    """
     health.must_become_ready()
     with alarm(broker):
         health.must_become_unready(reason)

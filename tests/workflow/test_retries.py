@@ -13,7 +13,10 @@ from tests.workflow_support.system import System
 
 
 def test_retried_order_is_held_whatever_the_retry_delay(system: System) -> None:
-    """A delay of 3, 6 or 9 s ends in another internal exchange, which the routing key check must accept."""
+    """
+    Retries delayed by 3, 6 or 9 seconds arrive through a different internal exchange than the
+    others. The routing key check must accept that exchange too.
+    """
     shop = system.a_shop()
     orders = {seconds: order_data() for seconds in range(1, 10)}
     bodies = []

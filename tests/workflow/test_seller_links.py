@@ -107,7 +107,7 @@ def test_only_the_hash_of_a_links_token_is_sent_and_stored(system, shop):
     assert token_of(ask(shop.http, "s-1")) != token_of(response)
 
 
-def test_repeated_request_gets_the_same_link_only_with_the_same_key(system, api, shop):
+def test_link_request_is_repeatable_only_with_the_same_seller_and_api_key(system, api, shop):
     key = fresh("link")
     first = ask(shop.http, "s-1", key)
     assert ask(shop.http, "s-1", key).json() == first.json()
@@ -143,7 +143,7 @@ def test_a_link_needs_a_key_of_scope_sellers(system, api, shop):
     problem(httpx.post(f"{api.url}/v1/seller-links", json={}, trust_env=False), 401)
 
 
-def test_page_key_enrols_only_a_seller_who_has_a_link(shop):
+def test_seller_pages_signing_key_can_enrol_only_a_seller_who_was_issued_a_link(shop):
     seller = fresh("s")
     assert send(shop, enrolment(shop, seller)) == ("seller.rejected", "no_link")
     token_of(ask(shop.http, seller))
@@ -171,8 +171,11 @@ def test_page_key_is_refused_for_other_event_types_and_shop_ids(system, api, sho
     assert {post_signed(api, message).status_code for message in (*messages, enrolment(shop, "s-1"))} == {403}
 
 
-def test_a_links_expiry_applies_to_arrival_at_the_broker(system, shop):
-    """The request waits in its queue until the link has expired. A later one claims to be as old."""
+def test_link_expiry_applies_to_a_requests_arrival_at_the_broker_not_its_processing(system, shop):
+    """
+    The first request arrives in time and is accepted, although it is processed after the expiry.
+    The second is signed just as early but arrives after the expiry, and is rejected.
+    """
     seller = fresh("s")
     link_id = link_id_of(token_of(ask(shop.http, seller)))
     in_time = enrolment(shop, seller)

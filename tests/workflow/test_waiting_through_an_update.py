@@ -15,7 +15,9 @@ from tests.workflow_support.system import System, sql
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-def test_queued_event_and_command_from_an_old_release_are_processed(system: System, release: Path) -> None:
+def test_event_and_command_queued_by_an_earlier_version_are_processed_after_an_upgrade(
+    system: System, release: Path
+) -> None:
     old = json.loads((release / "messages.json").read_text())
     shop = system.a_shop("--funding", "announced")
     payment = system.processes["payment"]

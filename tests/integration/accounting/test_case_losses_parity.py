@@ -92,7 +92,7 @@ def attribute(cases, rooms, declared, sums):
     return attribute_loss(cases, rooms, reduce_lines(cases, Deductions(**sums), loss, declared))
 
 
-def test_the_audit_attributes_a_loss_as_the_ledger_does(engine):
+def test_audit_and_ledger_divide_a_card_loss_among_sellers_identically(engine):
     chance = random.Random(1)  # noqa: S311
     orders = [draw_order(chance) for _ in range(2_000)]
     given = [
@@ -105,7 +105,7 @@ def test_the_audit_attributes_a_loss_as_the_ledger_does(engine):
         assert Counter(borne) == attribute(*order, dict(sums)), (order, sums)
 
 
-def test_the_audit_deducts_an_assignment_as_the_ledger_does(engine):
+def test_audit_and_ledger_compute_the_same_unassigned_remainder_of_a_card_case(engine):
     chance = random.Random(1)  # noqa: S311
     given = []
     expected = []
@@ -150,7 +150,7 @@ def as_row(notice):
     return asdict(notice) | {"shares": shares or None, "sent_at": notice.received_at, "content_hash": None}
 
 
-def test_the_audit_derives_a_case_as_the_worker_does(engine):
+def test_audit_and_worker_derive_the_same_card_case_from_the_same_notices(engine):
     chance = random.Random(1)  # noqa: S311
     orders = []
     for most in chance.choices((3, 100, 10**14), k=2_000):

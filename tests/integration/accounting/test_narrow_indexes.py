@@ -76,5 +76,5 @@ def test_unpaid_orders_quoted_in_a_text_are_found_despite_punctuation(connection
     assert find_orders(connection, quoted_orders_sql("c", "p"), quoting=quoting) == orders
 
 
-def test_recovery_finds_unmatched_credits_but_no_booked_one(connection):
+def test_recovery_finds_unmatched_credits_except_those_already_sent_back(connection):
     assert [credit.statement_line for credit in with_few_rows_read(connection, find_open_credits)] == ["7"]

@@ -79,7 +79,7 @@ _DEBITS = [
 _CLOSED = [{"credit": 7}, {"kind": "transfer"}, {"nothing": True}, {"booked_as": "charge"}]
 
 
-def test_the_audit_expects_the_release_of_the_same_holds(engine: Engine) -> None:
+def test_audit_and_release_query_agree_on_which_holds_are_releasable(engine: Engine) -> None:
     rule = is_releasable_sql("h", "p", "s")
     query = text(f"""
         WITH bank_credits AS (

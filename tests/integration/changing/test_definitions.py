@@ -48,7 +48,7 @@ def edit(folder, name, old, new):
     path.write_text(path.read_text().replace(old, new))
 
 
-def test_the_files_equal_the_migrated_database(migrated):
+def test_view_and_function_definition_files_match_the_migrated_database(migrated):
     assert list(find_changes(migrated, read_definitions())) == [], "run `make migration NAME=...`"
 
 
@@ -76,7 +76,9 @@ def test_a_missing_file_is_reported(migrated, folder):
         find_changes(migrated, read_definitions(folder))
 
 
-def test_edits_reach_another_schema_and_keep_its_rights(migrated, blank_database_url, folder, monkeypatch):
+def test_migration_generated_from_edited_definitions_applies_to_any_schema_and_keeps_grants(
+    migrated, blank_database_url, folder, monkeypatch
+):
     awkward = r'100% :name \n """'
     edit(folder, "transfer_gate", "'_house'", "'_other'")
     edit(folder, "freeze_seller", "has no seller", "lacks the seller")

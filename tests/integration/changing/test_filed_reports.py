@@ -79,7 +79,7 @@ def csv_differences(then, now, place):
     yield from differences(records(*then), records(*now), place)
 
 
-def test_filed_reports_are_recorded_from_release_0_7_1():
+def test_oldest_recorded_reports_are_those_of_version_0_7_1():
     assert RELEASES[0].name == "release_0_7_1"
 
 
@@ -88,7 +88,7 @@ def test_recorded_months_have_every_posting_kind_of_their_release(filed):
 
 
 @pytest.mark.matrix(keep=2)
-def test_closed_periods_have_the_same_values_in_the_same_columns(filed, upgraded):
+def test_reports_of_closed_periods_keep_their_values_and_columns_after_an_upgrade(filed, upgraded):
     changed = []
     columns = set()
     for name, then in filed["reports"].items():
@@ -123,7 +123,9 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("folder", WITH_DAILY_CHECKS, ids=lambda folder: folder.name)
-def test_safeguarding_and_reconciliation_give_each_day_the_same_figures(folder, databases, monkeypatch):
+def test_daily_safeguarding_and_reconciliation_figures_are_unchanged_by_an_upgrade(
+    folder, databases, monkeypatch
+):
     printed = filed_reports.load(folder / daily_checks.CHECKS)
     changed = []
     assert {report["exit_code"] for report in printed.values()} == {0, 1}

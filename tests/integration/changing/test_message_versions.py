@@ -18,7 +18,7 @@ def messages(request: pytest.FixtureRequest) -> dict[str, Any]:
     return dict(json.loads((request.param / "messages.json").read_text()))
 
 
-def test_events_of_a_release_are_still_accepted(messages: dict[str, Any]) -> None:
+def test_events_recorded_from_earlier_versions_still_pass_validation(messages: dict[str, Any]) -> None:
     for old in messages["events"]:
         [envelope] = parse_message(json.dumps(old["event"]).encode(), SINGLE_CONTENT_TYPE)
         assert not isinstance(validate_data(envelope.type, envelope.data), InvalidData), envelope.type

@@ -178,7 +178,7 @@ def test_contract_migration_must_set_the_oldest_compatible_code() -> None:
 
 
 @pytest.mark.parametrize(("index", "problems"), [("holds_due_idx", 0), ("payments_reference_key", 1)])
-def test_dropping_an_index_needs_oldest_code_only_if_it_is_unique(index, problems) -> None:
+def test_lint_reports_dropping_a_unique_index_but_not_an_ordinary_one(index, problems) -> None:
     drop = SentStatement(f"DROP INDEX CONCURRENTLY IF EXISTS {index}", in_transaction=False)
     assert len(problems_of(Migration("9999", True, (drop,), frozenset({"holds", "payments"})))) == problems
 

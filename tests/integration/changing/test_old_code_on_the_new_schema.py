@@ -107,16 +107,21 @@ def unpublished_commands(engine: Engine) -> list[CommandRow]:
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-def test_old_releases_sql_has_the_same_effects_on_the_new_schema(
+def test_old_versions_sql_has_the_same_effects_on_the_new_schema(
     release: Path, url: str, engine: Engine
 ) -> None:
-    """That holds until `migrate --contract`; a new database would get the contractions too."""
+    """
+    Old versions are supported only until `migrate --contract`. The test therefore upgrades the old
+    version's database, because a new database would get the contract migrations too.
+    """
     migrate(url)
     assert replay_transcript(load(release / "transcript.jsonl"), engine) == []
     assert_ledger_is_consistent(engine)
 
 
-def test_the_last_release_works_while_its_own_contraction_is_deferred(url: str, engine: Engine) -> None:
+def test_previous_versions_sql_works_on_a_schema_upgraded_without_contract_migrations(
+    url: str, engine: Engine
+) -> None:
     migrate(url)
     assert replay_transcript(load(RELEASES[-1] / "transcript.jsonl"), engine) == []
     assert_ledger_is_consistent(engine)
@@ -149,7 +154,10 @@ def test_the_current_statements_can_be_recorded_for_the_next_release(url, engine
 
 
 def test_transcript_replay_fails_on_a_renamed_or_new_required_column(url: str, engine: Engine) -> None:
-    """This shows that the replays above can fail."""
+    """
+    This is the control case: it shows that replaying an old version's SQL detects a breaking schema
+    change.
+    """
     transcript = load(RELEASES[0] / "transcript.jsonl")
     for change, complaint in (
         ("ALTER TABLE holds RENAME COLUMN rearmed_at TO armed_again_at", "rearmed_at"),

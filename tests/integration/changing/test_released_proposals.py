@@ -38,7 +38,7 @@ def decode(name, content, *, is_stored=True):
 
 
 @pytest.mark.parametrize("stored", REQUESTS, ids=lambda stored: stored["command"])
-def test_a_released_request_decodes_and_is_stored_again_in_the_same_format(stored):
+def test_approval_request_stored_by_an_earlier_version_is_decoded_and_reencoded_alike(stored):
     command = decode(stored["command"], stored["content"])
     assert command.policy.is_queued
     written = json.loads(json.dumps(command.encode()))

@@ -218,7 +218,9 @@ def next_use(shop, amount):
 @METHODS
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("is_released", [False, True])
-def test_a_full_return_with_a_gift_card_leaves_the_seller_nothing(shop, transfers, is_released):
+def test_full_refund_of_a_purchase_partly_paid_by_gift_card_leaves_the_seller_nothing(
+    shop, transfers, is_released
+):
     for order in with_a_gift_card(shop, transfers, is_released=is_released):
         shop.refund(order, order["amount"])
     assert shop.has("s-1") == 0
@@ -247,7 +249,9 @@ def test_the_shops_postage_counts_in_the_sellers_gross_and_fees(shop, holdfast):
     assert (row["gross"], row["fees"], row["net"]) == ("108.00", "18.00", "90.00")
 
 
-def test_the_totals_count_both_orders_of_a_gift_card(shop, transfers, holdfast):
+def test_purchase_partly_paid_by_gift_card_counts_as_two_orders_in_the_sellers_totals(
+    shop, transfers, holdfast
+):
     with_a_gift_card(shop, transfers)
     row = totals(shop, holdfast)
     assert (row["orders"], row["gross"], row["net"]) == ("2", "100.00", "90.00")
@@ -262,13 +266,13 @@ def test_gift_card_report_that_nets_to_zero_needs_no_transfer(shop, transfers):
     assert shop.has("s-1") == 6_300
 
 
-def test_operators_settle_the_last_refund_of_a_gift_card(shop, transfers):
+def test_gift_card_refund_settled_by_operators_goes_to_the_shops_balance(shop, transfers):
     shop.refund(with_a_gift_card(shop, transfers)[1], 3_000)
     shop.command(SettleRefund(shop=shop.id, refund="r-o-7-gift", why="back on the gift card"))
     assert shop.outcome() == (7_000, 6_300, 700 + 3_000)
 
 
-def test_chargeback_line_in_a_gift_card_report_debits_the_seller(shop, transfers):
+def test_chargeback_entry_in_a_gift_card_report_debits_the_seller(shop, transfers):
     with_a_gift_card(shop, transfers)
     next_use(shop, 5_000)
     transfers(shop.blocks("A gift card", "csv")[1].replace(",refund,", ",chargeback,"), 2_000)

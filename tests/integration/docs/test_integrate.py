@@ -67,7 +67,7 @@ def alerts(caplog):
     return [record.getMessage() for record in caplog.records if record.levelno == logging.CRITICAL]
 
 
-def test_delivery_before_a_late_transfer_does_not_shorten_the_period(shop, guide, clock):
+def test_delivery_reported_before_the_buyer_pays_does_not_shorten_the_protection_period(shop, guide, clock):
     order = shop.report_order(CART)
     guide.report_delivery("o-1", "s-1")
     go_to_day(shop, clock, 8)

@@ -58,7 +58,7 @@ def days_to_object(shop, clock):
 
 
 @pytest.mark.parametrize("row", table(POSTPONE, PAGE), ids=lambda row: row[0])
-def test_only_a_postponement_before_the_delivery_gives_the_full_period(shop, clock, row):
+def test_only_a_postponement_before_delivery_gives_the_buyer_the_full_protection_period(shop, clock, row):
     when, answer, released_on, days = (cell.strip("`") for cell in row)
     postponed_at = POSTPONED_AT[when]
     if postponed_at and postponed_at < DELIVERED_AT:

@@ -29,7 +29,7 @@ def withdrawable_after(shop, clock, days):
 @METHODS
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("is_returned", [False, True])
-def test_the_buyer_has_the_whole_period_after_the_delivery(shop, clock, is_returned):
+def test_pre_order_buyer_has_the_whole_protection_period_after_delivery(shop, clock, is_returned):
     [postponement] = shop.blocks("A pre-order", "json")
     order = shop.buy({"order_id": "o-2", "amount": 50_000})
     assert shop.send("order.postponed", postponement) is None

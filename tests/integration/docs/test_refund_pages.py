@@ -85,7 +85,7 @@ def test_refund_of_a_sale_with_a_seller_charge_matches_the_table(new_shop, row, 
 def test_seller_bears_a_card_refund_once_even_if_its_request_is_rejected(
     new_shop, is_released, refund_days, rejection
 ):
-    """Step 4 of docs/shops/cards.md."""
+    """The test follows step 4 of docs/shops/cards.md."""
     shop = new_shop(refund_days=refund_days)
     splits = [{"seller_id": "s-1", "amount": 10_000}, {"seller_id": "s-2", "amount": 4_000}]
     order = shop.buy({"amount": 14_000, "splits": splits})

@@ -7,7 +7,10 @@ from tools.schema_file import FILE, HEADER, dump
 
 
 def test_schema_file_is_up_to_date(databases, blank_database_url):
-    """Both sides are loaded and dumped by this server, since versions print the same view differently."""
+    """
+    The file and the migrated schema are both loaded into this server and dumped again, because
+    PostgreSQL versions print the same view differently.
+    """
 
     def as_this_server_prints(statements):
         name = databases.create()

@@ -233,7 +233,10 @@ HEADINGS = [part.split("\n")[0] for part in section("When the wrong seller pays"
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("heading", HEADINGS)
 def test_documented_remedy_moves_a_loss_from_the_wrong_seller(harness, heading):
-    """Before the remedy, the shop can see the wrong division from its events alone."""
+    """
+    The test also checks that the shop can work out from its events alone that the loss was charged
+    to the wrong seller.
+    """
     history, wrong, remedy, right = WRONG_SELLER[heading]
     cart = Cart(harness)
     cart.play(history)

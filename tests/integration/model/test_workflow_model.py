@@ -66,7 +66,10 @@ def test_handlers_match_the_reference_ledger_in_any_event_order(
 def test_model_detects_an_injected_fee_error(
     engine: Engine, clock: SteppedClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A model that agrees with everything proves nothing: here each release keeps one minor unit too much."""
+    """
+    This test shows that the model can fail: each escrow release is patched to charge a fee that is
+    one minor unit too high.
+    """
 
     def decide_greedily(hold: Hold, **moments: Any) -> ReleaseDecision:
         decision = decide_release(hold, **moments)

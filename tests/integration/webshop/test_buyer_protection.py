@@ -88,7 +88,7 @@ def test_buyer_can_still_dispute_a_parcel_that_took_ten_days(shop, order, go_to_
     assert shop.balances_of(order) == (REFUNDED, B_PAID)
 
 
-def test_delivery_starts_only_its_own_sellers_period(shop, order, go_to_day):
+def test_delivery_starts_the_protection_period_only_for_the_seller_who_delivered(shop, order, go_to_day):
     pay(shop, order)
     assert confirm(shop, order, "A", "carrier").json() == {"holdfast": "pending"}
     assert confirm(shop, order, "A", "buyer").json() == {"holdfast": "accepted"}
@@ -116,7 +116,7 @@ def test_protection_period_starts_at_funding_if_delivery_came_first(shop, order,
     assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 
-def test_card_orders_delivery_does_not_wait_for_the_settlement(shop, go_to_day):
+def test_card_orders_protection_period_starts_at_delivery_even_before_settlement(shop, go_to_day):
     order = Order()
     shop.check_out(order)
     confirm(shop, order, "A", "carrier")
@@ -137,7 +137,7 @@ def test_trial_order_is_released_three_days_after_its_delivery(shop, go_to_day):
     assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 
-def test_refund_waits_in_the_outbox_for_its_orders_answer(shop, monkeypatch):
+def test_refund_stays_in_the_outbox_until_holdfast_has_answered_its_order(shop, monkeypatch):
     monkeypatch.setattr(outbox, "LEASE_SECONDS", 0)
     order = Order()
     shop.check_out(order)
@@ -155,7 +155,7 @@ def test_refund_waits_in_the_outbox_for_its_orders_answer(shop, monkeypatch):
     assert shop.balances_of(order) == (REFUNDED, B_HELD)
 
 
-def test_dispute_is_sent_although_its_orders_answer_is_stuck(shop):
+def test_dispute_is_sent_without_waiting_for_holdfasts_answer_to_its_order(shop):
     order = Order()
     shop.check_out(order)
     with patch.object(consumer, "handle"):
@@ -165,7 +165,7 @@ def test_dispute_is_sent_although_its_orders_answer_is_stuck(shop):
     assert shop.harness.value("SELECT count(*) FROM disputes WHERE order_id = :id", id=order.id) == 1
 
 
-def test_dispute_that_overtakes_its_order_is_repeated(shop, monkeypatch):
+def test_dispute_filed_before_holdfast_has_booked_its_order_is_recorded_once(shop, monkeypatch):
     monkeypatch.setattr(outbox, "RETRY_SECONDS", 0)
     order = Order()
     shop.check_out(order)

@@ -231,7 +231,7 @@ TWO_CASES = {
 
 @pytest.mark.release
 @pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
-def test_two_cases_on_one_payment_end_alike_in_any_sequence(shop, story):
+def test_two_refunds_or_disputes_on_one_payment_give_the_same_balances_in_any_sequence(shop, story):
     steps = [*range(len(story.webhooks)), "release", "report"]
     runs = [Run(delivery=delivery) for delivery in permutations(steps)]
     shop.holdfast.deposit(deposit := 10_000 * len(runs))
@@ -286,7 +286,7 @@ def test_only_items_that_remain_paid_for_are_shipped(shop):
     assert len(shop.rows(database.shipments)) == 2 * len(runs)
 
 
-def test_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
+def test_earlier_complaint_does_not_assign_a_later_chargeback_to_that_seller(shop):
     shop.sell(order := Order())
     shop.complain(order, "A")
     shop.exchange()
@@ -319,7 +319,7 @@ def test_refund_stops_shipping_even_if_the_provider_name_is_mistyped(shop):
     ] * 2
 
 
-def test_nothing_ships_until_a_rejected_notice_is_accepted(shop):
+def test_shipping_is_undecided_while_holdfast_rejects_the_orders_refund_notice(shop):
     shop.sell(order := Order())
     shop.deliver(order, replace(REFUNDED, amount=10_000))
     publish = shop.publish
@@ -358,7 +358,7 @@ def test_order_with_a_failed_capture_ships_only_once_funded(shop):
     assert [shop.ships(order) for order in orders] == ["AB"] * 3
 
 
-def test_staff_can_assign_and_reassign_a_card_case_to_sellers(shop):
+def test_staff_can_assign_and_reassign_which_seller_bears_a_card_refund(shop):
     order = Order()
     for _ in range(2):
         shop.deliver(order, replace(REFUNDED, amount=2_000))
@@ -372,7 +372,7 @@ def test_staff_can_assign_and_reassign_a_card_case_to_sellers(shop):
         assert shop.balances_of(order) == tuple((minor, 0) for minor in held)
 
 
-def test_staff_can_correct_a_division_among_the_same_sellers(shop):
+def test_staff_can_correct_how_a_chargeback_is_split_between_two_sellers(shop):
     shop.sell(order := Order())
     shop.deliver(order, replace(LOST, amount=5_000))
     for cents in ({"A": 4_000, "B": 1_000}, {"A": 1_000, "B": 4_000}):
@@ -404,7 +404,7 @@ def test_a_reversal_before_the_capture_cancels_the_order(shop):
     assert shop.ships(early[0]) == shop.ships(late[0]) == ""
 
 
-def test_declared_refund_and_its_webhook_debit_the_seller_only_once(shop):
+def test_refund_requested_by_the_shop_and_its_webhook_debit_the_seller_only_once(shop):
     shop.check_out(order := Order())
     shop.exchange()
     shop.put(order, "refunds/r-1", B)

@@ -135,7 +135,7 @@ def test_holdfasts_webhook_is_verified_and_answered_only_after_its_commit(http):
     assert [row.seller_id for row in rows(http, database.shipments)] == ["A", "B"]
 
 
-def test_an_old_signature_of_stripe_is_refused(http, monkeypatch):
+def test_stripe_webhook_signed_ten_minutes_ago_is_refused(http, monkeypatch):
     monkeypatch.setenv("STRIPE_WEBHOOK_SECRET", SECRET)
     assert Stripe("charge.dispute.closed", "lost").post(http, "pay1", age_seconds=600).status_code == 401
 

@@ -78,7 +78,7 @@ class RestoredHoldfast:
         return Event({"time": TIME})
 
 
-def test_resend_follows_answer_order_and_skips_older_and_rejected_events(engine):
+def test_resend_keeps_the_original_answer_sequence_and_skips_rejected_or_pre_cutoff_events(engine):
     answers = {
         "open": None,
         "late": (None, 30),
@@ -113,7 +113,7 @@ def test_resend_sends_an_unanswered_order_before_its_refund(engine):
     assert [event.type for event in events] == ["order.paid", "refund.requested"]
 
 
-def test_delivery_confirmed_concurrently_with_funding_is_reported(engine):
+def test_delivery_confirmed_concurrently_with_funding_still_queues_order_delivered(engine):
     commit(engine, place_order, CART.model_copy(update={"card": None}), "REF")
     funded = Event({"id": "e-1", "type": "order.funded", "data": {"order_id": "o-1"}})
     confirmation = deliveries.Confirmation(confirmed_by="buyer")

@@ -104,7 +104,10 @@ def test_a_lone_order_takes_a_fixed_number_of_round_trips(harness, worker, looku
 
 
 def test_refreshing_cached_keys_takes_one_round_trip_each(harness, worker):
-    """Orders that are seconds apart find the cache expired every time."""
+    """
+    The refresh must be cheap, because orders that arrive seconds apart each find the key cache
+    expired.
+    """
     with harness.engine.begin() as connection:
         ensure_own_keys(connection, harness.vault)
     keys = KeyStore(worker, harness.vault, cache_seconds=0)

@@ -28,7 +28,7 @@ PARSED = (
 
 @pytest.mark.parametrize("commit", [COMMIT, PARSED], ids=["simple", "parsed"])
 @pytest.mark.parametrize("chunk", [1, 3, 7, 1_000])
-def test_a_commit_is_found_at_its_last_byte(commit: bytes, chunk: int) -> None:
+def test_end_offset_of_a_commit_message_is_found_for_any_chunk_size(commit: bytes, chunk: int) -> None:
     sent = OPENING + INSERT + commit + INSERT
     spotter = CommitSpotter()
     found = []

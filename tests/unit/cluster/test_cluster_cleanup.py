@@ -36,7 +36,7 @@ sys.exit(run_and_clean_up(run))
         (signal.SIGHUP, 129),
     ],
 )
-def test_a_detached_process_ends_with_the_run(ending, exit_code):
+def test_detached_process_is_stopped_however_the_cluster_test_run_ends(ending, exit_code):
     with subprocess.Popen(
         [sys.executable, "-c", RUN], cwd=CHECKOUT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as run:

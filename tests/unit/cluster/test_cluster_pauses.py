@@ -10,7 +10,7 @@ def served_at(waits, moment):
         waits.end(step, f"at {moment}", moment + 0.5)
 
 
-def test_recovery_requires_every_step_to_succeed_after_the_fault():
+def test_cluster_counts_as_recovered_only_once_every_operation_type_succeeds_after_the_fault():
     waits = Waits()
     served_at(waits, 5)
     assert waits.behind(10) == set(Step)
@@ -22,7 +22,7 @@ def test_recovery_requires_every_step_to_succeed_after_the_fault():
     assert waits.behind(10) == set()
 
 
-def test_step_is_behind_while_an_older_event_is_unanswered():
+def test_operation_type_is_not_recovered_while_an_event_from_before_the_fault_is_unanswered():
     waits = Waits()
     waits.start(Step.RELEASE, "h-1", 9)
     served_at(waits, 13)
@@ -42,7 +42,7 @@ def test_wait_is_attributed_entirely_to_the_period_in_which_it_ends():
     assert pause_table(pauses).endswith("longest pause: 22.0 s (failover)")
 
 
-def test_only_time_without_a_spare_processor_counts_as_saturated():
+def test_saturated_seconds_count_only_sampled_time_without_an_idle_processor():
     processors = Processors()
     idle_seconds = {10: 0, 11: 1.5, 12: 1.5, 13: 1.55, 14: 2.0, 15: 2.0}
     processors.samples = [Sample(at, idle) for at, idle in idle_seconds.items()]

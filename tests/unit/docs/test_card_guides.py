@@ -9,8 +9,11 @@ CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
 
 
-def test_only_the_card_reference_mentions_loss_assignments():
-    """An assignment before a case's first notice makes Holdfast ignore that case's notices."""
+def test_shop_and_finance_guides_do_not_mention_the_loss_assigned_event():
+    """
+    If a shop sends `loss.assigned` before the first notice of a refund or dispute, Holdfast ignores
+    the notices of that refund or dispute. The guides therefore must not suggest the event.
+    """
     pages = [*DOCS.glob("shops/*.md"), *DOCS.glob("finance/*.md"), DOCS / "reference/reasons.md"]
     assert [page.name for page in pages if "loss.assigned" in page.read_text(encoding="utf-8")] == []
 

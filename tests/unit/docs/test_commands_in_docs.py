@@ -65,8 +65,8 @@ def test_example_in_each_commands_help_parses(command: str) -> None:
     assert problem_of(f"holdfast {command} {EXAMPLES[command]}") is None
 
 
-def test_extraction_finds_the_documented_command_lines() -> None:
-    """Otherwise a change to the pages' format would leave nothing to check."""
+def test_more_than_100_command_lines_are_extracted_from_the_docs() -> None:
+    """If a change of page format broke the extraction, the parsing test would pass with no input."""
     assert {"runbook", "deploying", "rotate-secrets", "backup", "quick-start"} <= {
         Path(page).stem for page in COMMAND_LINES
     }

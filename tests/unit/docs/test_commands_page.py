@@ -50,7 +50,7 @@ def test_the_table_of_roles_is_up_to_date() -> None:
 
 
 def test_every_writing_command_declares_its_approval_policy() -> None:
-    """A command that asks who acts, or why, changes something."""
+    """A command counts as writing if it takes `--why`, or both `--operator` and `--by`."""
     options = {name: _options(command) for name, command in COMMANDS.items()}
     writing = {name for name, given in options.items() if "--why" in given or {"--operator", "--by"} <= given}
     of_servers = {
@@ -62,7 +62,7 @@ def test_every_writing_command_declares_its_approval_policy() -> None:
     assert BY_CURRENT_NAME.keys() - of_servers <= writing
 
 
-def test_commands_that_print_data_take_json() -> None:
+def test_every_command_has_a_json_option_unless_exempted() -> None:
     assert {name for name, command in COMMANDS.items() if "--json" not in _options(command)} <= WITHOUT_JSON
 
 

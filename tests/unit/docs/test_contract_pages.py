@@ -23,7 +23,7 @@ def test_the_table_of_routes_has_every_route_of_the_server():
     assert sorted(re.findall(r"^\| \[?`(\w+ /v1/\S+?)`", page, re.MULTILINE)) == sorted(served)
 
 
-def test_sandbox_page_lists_the_events_that_each_situation_expects():
+def test_sandbox_page_lists_the_expected_events_of_each_example_scenario():
     script = ast.parse((DOCS.parent / "examples/situations.py").read_text(encoding="utf-8"))
     page = (DOCS / "shops/test.md").read_text(encoding="utf-8")
     rows = dict(re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", page, re.MULTILINE))

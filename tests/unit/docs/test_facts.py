@@ -31,7 +31,7 @@ def supported() -> dict[str, str]:
     return dict(rows)
 
 
-def test_the_pg_hba_example_admits_the_jobs_before_it_restricts_their_role() -> None:
+def test_pg_hba_example_lists_scheduled_job_logins_before_the_operator_role_rule() -> None:
     users = re.findall(r"^hostssl +all +(\S+)", text_of("docs/operate/serve-console.md"), flags=re.MULTILINE)
     jobs = {login_name("holdfast", "public", job.login) for job in JOBS if job.login.role == "operator"}
     assert set(users[: users.index("+holdfast_operator")]) == jobs
@@ -61,7 +61,7 @@ def test_readme_lists_the_refused_rabbitmq_versions() -> None:
 
 
 def test_every_manual_page_is_linked_from_another_page() -> None:
-    """A reader of the checkout has no site navigation."""
+    """Someone who reads the manual in the repository has no site navigation, only these links."""
     linked = {
         (page.parent / target).resolve()
         for page in PAGES
@@ -93,19 +93,22 @@ def test_every_source_path_that_a_page_names_exists() -> None:
     assert [name for name in sorted(named) if not (CHECKOUT / name).exists()] == []
 
 
-def test_the_changelog_begins_with_this_version() -> None:
+def test_first_changelog_entry_is_the_current_package_version() -> None:
     assert re.findall(r"^## ([\d.]+)$", text_of("CHANGELOG.md"), flags=re.MULTILINE)[0] == PROJECT["version"]
 
 
-def test_each_release_has_only_the_changelogs_three_parts_in_their_order() -> None:
+def test_changelog_versions_use_only_the_three_standard_headings_in_order() -> None:
     parts = ["Before you upgrade", "For shops' code", "New"]
     for release in text_of("CHANGELOG.md").split("\n## ")[1:]:
         headings = re.findall(r"^### (.+)$", release, flags=re.MULTILINE)
         assert headings == [part for part in parts if part in headings], release.splitlines()[0]
 
 
-def test_upgrade_notes_link_to_the_changelog_sections_that_old_releases_cite() -> None:
-    """Released versions of the `provider correct` help and the Python client's README point to that page."""
+def test_upgrade_notes_link_to_the_changelog_sections_that_old_versions_cite() -> None:
+    """
+    In published versions, the `provider correct` help and the Python client's README send readers
+    to the upgrade notes for these two sections.
+    """
     anchors = re.findall(r"CHANGELOG\.md#([\w-]+)", text_of("docs/operate/upgrade-notes.md"))
     assert anchors == [
         "card-orders-that-were-charged-twice",
@@ -123,8 +126,8 @@ def test_changelog_command_reduces_a_seller_report_to_release_0_6_columns() -> N
     assert subprocess.check_output(["sh", "-c", command], input=f"{after}\r\n", text=True).strip() == before
 
 
-def test_the_asyncapi_document_has_this_version() -> None:
-    """It takes the version from the installed package, which can be stale."""
+def test_asyncapi_document_has_the_current_package_version() -> None:
+    """The generator takes the version from the installed package, which can be out of date."""
     document = json.loads(text_of("docs/asyncapi.json"))
     assert document["info"]["version"] == PROJECT["version"], (
         "reinstall the package, then run `make contract`"
@@ -132,7 +135,7 @@ def test_the_asyncapi_document_has_this_version() -> None:
 
 
 def test_the_readme_repeats_the_summary_of_the_performance_page() -> None:
-    """`make bench BENCH=--write-docs` writes both."""
+    """`make bench BENCH=--write-docs` writes the summary to the README and to the performance page."""
     summary, results = (
         text_of(page).split("<!-- bench -->")[1].split("<!-- /bench -->")[0].strip()
         for page in ("README.md", "docs/internals/performance.md")

@@ -128,8 +128,8 @@ def test_encrypted_example_matches_its_schema_and_its_model(type_: str) -> None:
 
 
 @pytest.mark.parametrize("type_", INBOUND)
-def test_schema_refuses_what_the_model_refuses(type_: str) -> None:
-    """Tries an unknown field, and for each field its absence, a null and a value of the wrong type."""
+def test_json_schema_and_model_both_refuse_invalid_event_data(type_: str) -> None:
+    """The cases are an unknown field, a missing required field, and null, empty or mistyped values."""
     validator = Draft202012Validator(event_schema(type_))
     required = {name for name, field in INBOUND[type_].model_fields.items() if field.is_required()}
     invalid: list[dict[str, Any]] = [EXAMPLES[type_] | {"surprise": 1}]
@@ -183,7 +183,7 @@ def _shown_events() -> list[tuple[str, dict[str, Any]]]:
 DOCUMENTED_EVENTS = _shown_events()
 
 
-def test_extraction_finds_the_events_in_the_docs() -> None:
+def test_more_example_events_are_extracted_from_the_docs_than_there_are_event_types() -> None:
     assert len(DOCUMENTED_EVENTS) > len(TYPES)
 
 

@@ -27,7 +27,6 @@ OPERATOR_POSTING_KINDS = frozenset(
 
 
 def test_every_posting_kind_and_event_type_is_granted_to_a_role() -> None:
-    """No worker could write a kind that is granted to no role."""
     _, events_by_role = KINDS["inbox"]
     assert {kind for kinds in events_by_role.values() for kind in kinds} == set(INBOUND)
     for process, kinds in events_by_role.items():
@@ -103,7 +102,7 @@ def _updates(definition: ast.stmt) -> Iterator[tuple[str, str]]:
 
 
 def test_workers_role_may_write_every_posting_kind_in_its_code() -> None:
-    """Otherwise the posting would fail only in installations where each process has its own login."""
+    """A missing grant would show only in installations where each process has its own database login."""
     _, postings_by_role = KINDS["postings"]
     for process, allowed in postings_by_role.items():
         code = "\n".join(map(ast.unparse, _reached(process)))

@@ -39,7 +39,7 @@ def test_event_reference_names_the_queue_of_every_inbound_event() -> None:
     assert listed.keys() == INBOUND.keys()
 
 
-def test_contract_pairs_requests_with_answers_that_exist() -> None:
+def test_contract_page_lists_every_request_type_and_only_existing_answer_types() -> None:
     table = section("reference/contract.md", "Events")
     requests, answers = ({name for row in cells(table, column) for name in row} for column in (0, 1))
     elsewhere = {*WORK_QUEUES["payment.bank"], *WORK_QUEUES["query.question"]}

@@ -50,7 +50,7 @@ def test_reading_path_links_to_the_bookkeeping_page():
     assert any("books.md)" in page.read_text(encoding="utf-8") for page in PAGES)
 
 
-def test_the_providers_account_is_not_the_client_account():
+def test_documented_provider_payer_account_differs_from_the_client_money_account():
     payer_account = find_command("provider add").partition("--payer-account ")[2]
     assert payer_account
     assert payer_account not in find_command("bank account add")
@@ -67,7 +67,10 @@ def test_going_live_page_writes_the_files_that_the_fetch_unit_reads():
 
 
 def test_machine_tests_substitute_every_editor_call_and_placeholder_of_the_page():
-    """The machine tests are too slow for CI, and would notice an edited page only much later."""
+    """
+    The machine tests run the going-live page's commands but are too slow for CI. This test detects
+    at once a page edit that would break them.
+    """
     typed = "\n".join(map(RootShell(machine=None).fill_in, read_set_up()))
     assert re.findall(r"nano \S+|\S*example\.com\S*|SHOP_PUBLIC_KEY|ENTRY", typed) == []
     assert "--url http://127.0.0.1" in typed
@@ -78,7 +81,7 @@ def test_machine_tests_substitute_every_editor_call_and_placeholder_of_the_page(
         assert approve.endswith("proposal approve N")
 
 
-def test_operators_get_ssh_keys_before_they_register_the_bank_themselves():
+def test_going_live_page_installs_both_operators_ssh_keys_before_they_add_the_bank_key():
     commands = read_set_up()
     proposal = commands.index(find_command("bank key add"))
     for name in ("ada", "ben"):

@@ -23,7 +23,7 @@ _SUFFIXES = {
 _PATH = re.compile(rb"(?<![\w/.-])docs/[\w/.-]*\w")
 
 
-def test_every_named_path_of_the_manual_exists():
+def test_every_docs_path_mentioned_in_the_source_code_exists():
     files = [
         file
         for folder in (*PACKAGES, "examples", "clients/python/src", "tools", "bench", "one-machine")

@@ -13,7 +13,7 @@ PAGE = (Path(__file__).parents[3] / "docs/reference/bank-profile.md").read_text(
 SECTIONS = dict(re.findall(r"## `\[+(\w+)\]+`\n(.*?)(?=\n#|\Z)", PAGE, re.DOTALL))
 
 
-def test_every_section_is_described():
+def test_reference_covers_every_section_of_the_bank_profile():
     assert {*SECTIONS, "any_account"} == profile.Profile.model_fields.keys()
 
 
@@ -32,7 +32,10 @@ def test_every_key_is_listed_with_its_default(section):
 
 
 def test_suggested_rclone_commands_copy_a_file_even_if_its_size_is_unchanged():
-    """A `started` record can be as long as the `not_started` one that it replaces."""
+    """
+    A payment file's `started` record can have the same size as the `not_started` record it replaces.
+    If the copy were skipped, the file would be sent to the bank again after a restore.
+    """
     with pytest.raises(ValueError, match="rclone") as refusal:
         TypeAdapter(profile.Folders.model_fields["copy_command"].annotation).validate_python(["true"])
     manual = (Path(__file__).parents[3] / "docs/operate/connector.md").read_text()

@@ -11,6 +11,6 @@ def test_the_table_of_settings_is_up_to_date():
     assert "| `HOLDFAST_ENVIRONMENT` | `development` | `production` enables" in page
 
 
-def test_a_page_without_its_markers_is_an_error():
+def test_generating_the_settings_table_fails_if_the_page_lacks_its_markers():
     with pytest.raises(ValueError, match="one pair of 'settings' markers"):
         with_table("# Settings\n")

@@ -34,7 +34,7 @@ def rows():
         yield from ((row[0], name, row[2]) for name in re.findall(r"`(\w+)`", row[1]))
 
 
-def test_the_table_has_each_state_and_reason_once():
+def test_runbook_table_lists_each_state_and_waiting_reason_exactly_once():
     listed = sorted((subject, name) for subject, name, _ in rows())
     assert listed == sorted((subject, name) for subject, names in NAMES.items() for name in names)
 

@@ -86,7 +86,9 @@ def test_production_refuses_an_insecure_setting_and_names_the_variable(variable:
         ("ARGON2_ITERATIONS", "1"),
     ],
 )
-def test_production_refuses_a_weakened_protection_setting(variable: str, value: str) -> None:
+def test_production_refuses_weak_cooling_off_signature_age_or_argon2_settings(
+    variable: str, value: str
+) -> None:
     with pytest.raises(SettingsError, match=f"HOLDFAST_{variable} .*in production"):
         load_settings(**{**GOOD, variable.lower(): value})
 
@@ -124,7 +126,7 @@ def test_command_without_resources_needs_no_settings_in_production(monkeypatch: 
 def test_production_refuses_libpq_variables_that_override_the_url(
     variable: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """PGHOSTADDR decides where libpq connects, also where the URL says localhost and so needs no TLS."""
+    """For example, PGHOSTADDR could send a localhost connection, which needs no TLS, to a remote host."""
     monkeypatch.setenv(variable, "198.51.100.7")
     with pytest.raises(SettingsError, match=f"{variable} must not be set in production") as refused:
         load_settings(**GOOD)

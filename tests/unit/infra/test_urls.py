@@ -50,7 +50,7 @@ def test_an_unambiguous_database_url_is_accepted(url, place):
     assert database_place(load_settings(**GOOD | {"database_url": url}).database_url) == place
 
 
-def test_the_last_at_sign_ends_a_broker_password():
+def test_broker_password_may_contain_an_unescaped_at_sign():
     settings = load_settings(**GOOD | {"broker_url": "amqp://u:p@ss@broker/a@b"})
     assert str(settings.broker_url) == "amqp://u:p%40ss@broker/a@b"
 

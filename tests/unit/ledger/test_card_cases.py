@@ -43,7 +43,7 @@ def kept(cases, *, refunds=0, chargebacks=0, declared=None, surplus=0):
     return {id_: room - borne[id_] for id_, room in rooms.items()}, position.excess_minor
 
 
-def test_each_seller_bears_their_own_losses_once_all_lines_are_booked():
+def test_each_seller_bears_their_own_losses_once_all_report_entries_are_booked():
     for seed in range(2_000):
         chance = random.Random(seed)  # noqa: S311
         cases = []
@@ -94,12 +94,12 @@ REFUND_B = a_case(2, "refund refunded", 40_00, B=40_00)
         ([a_case(1, "dispute lost", 63_50, A=60_00)], {"chargebacks": 63_50, "surplus": 3_50}, 0, 40_00),
     ],
 )
-def test_seller_bears_no_other_sellers_line_while_lines_are_outstanding(cases, lines, a, b):
+def test_seller_bears_no_other_sellers_loss_while_report_entries_are_outstanding(cases, lines, a, b):
     assert kept(cases, **lines) == ({"A": a, "B": b, "C": 25_00}, 0)
 
 
-def test_an_unnamed_dispute_is_shared_beside_a_named_declared_refund():
-    """The refund leaves A 60.00 and B 20.00, so they bear 15.00 and 5.00 of the dispute."""
+def test_dispute_naming_no_seller_is_shared_in_proportion_to_amounts_left_after_a_refund():
+    """B's refund leaves A 60.00 and B 20.00, so they bear 15.00 and 5.00 of the 20.00 dispute."""
     cart = Cart()
     cart.request_refund(B=20_00)
     cart.notify("declared", "refund refunded", 20_00, B=20_00)
@@ -110,8 +110,8 @@ def test_an_unnamed_dispute_is_shared_beside_a_named_declared_refund():
     assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
 
 
-def test_a_named_refund_stays_with_its_seller_beside_a_surplus():
-    """The buyer has paid 20.00 too much, which covers the dispute."""
+def test_overpayment_covers_a_dispute_while_the_named_seller_bears_a_refund():
+    """The buyer overpaid by 20.00, which covers the lost dispute. A still bears the refund of 10.00."""
     cart = Cart(paid=120_00)
     cart.notify("dispute", "dispute lost", 20_00)
     cart.notify("dashboard", "refund refunded", 10_00, A=10_00)
@@ -121,7 +121,7 @@ def test_a_named_refund_stays_with_its_seller_beside_a_surplus():
     assert cart.sellers_keep() == {"A": 50_00, "B": 40_00}
 
 
-def test_a_named_refund_costs_nothing_until_its_own_line_is_booked():
+def test_refund_naming_a_seller_is_not_charged_until_its_report_entry_is_booked():
     """The provider has settled B's refund but not A's, so A bears only a share of the lost dispute."""
     cart = Cart()
     cart.request_refund(B=20_00)
@@ -134,8 +134,11 @@ def test_a_named_refund_costs_nothing_until_its_own_line_is_booked():
     assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
 
 
-def test_a_seller_with_two_named_refunds_bears_the_undeclared_one_too():
-    """The dispute is the chargeback of A's resolution."""
+def test_seller_bears_both_a_shop_requested_refund_and_a_provider_dashboard_refund():
+    """
+    B bears both refunds of 10.00. The chargeback of 20.00 settles the complaint that the shop resolved
+    against A, so A bears that amount only once.
+    """
     cart = Cart()
     cart.resolve_complaint(A=20_00)
     cart.request_refund(B=10_00)
@@ -148,7 +151,7 @@ def test_a_seller_with_two_named_refunds_bears_the_undeclared_one_too():
     assert cart.sellers_keep() == {"A": 40_00, "B": 20_00}
 
 
-def test_a_dashboard_refund_freezes_once_other_notices_report_all_declared_refunds():
+def test_dashboard_refund_freezes_funds_if_other_notices_cover_all_shop_requested_refunds():
     cart = Cart()
     cart.request_refund(A=20_00, B=10_00)
     cart.notify("declared for A", "refund refunded", 20_00, A=20_00)
@@ -160,8 +163,8 @@ def test_a_dashboard_refund_freezes_once_other_notices_report_all_declared_refun
     assert cart.freezing_cases() == {"dashboard"}
 
 
-def test_the_notice_of_a_declared_refund_takes_no_other_refunds_line():
-    """B bears the failed refund until its line is reversed."""
+def test_report_entry_of_a_failed_refund_is_not_matched_to_a_shop_requested_refund():
+    """The provider deducted 10.00 for B's failed refund, so B bears it until the provider reverses it."""
     cart = Cart()
     cart.request_refund(A=20_00)
     cart.notify("declared", "refund refunded", 20_00)
@@ -172,8 +175,11 @@ def test_the_notice_of_a_declared_refund_takes_no_other_refunds_line():
     assert cart.sellers_keep() == {"A": 40_00, "B": 30_00}
 
 
-def test_an_unnamed_refund_beyond_the_declared_sum_is_shared():
-    """Each seller has 40.00 left, and bears 5.00. B's failed refund was never deducted."""
+def test_refund_naming_no_seller_is_shared_if_the_shop_did_not_request_it():
+    """
+    After A's requested refund, each seller has 40.00 left and bears 5.00 of the dashboard refund.
+    B's failed refund was never deducted, so it costs B nothing.
+    """
     cart = Cart()
     cart.request_refund(A=20_00)
     cart.notify("declared", "refund refunded", 20_00)
@@ -185,7 +191,7 @@ def test_an_unnamed_refund_beyond_the_declared_sum_is_shared():
     assert cart.sellers_keep() == {"A": 35_00, "B": 35_00}
 
 
-def test_a_refund_reported_as_a_chargeback_falls_on_its_own_seller():
+def test_refund_reported_as_a_chargeback_is_borne_by_the_seller_in_its_notice():
     cart = Cart()
     cart.notify("first", "refund refunded", 10_00, A=10_00)
     cart.notify("second", "refund refunded", 20_00, B=20_00)
@@ -195,8 +201,11 @@ def test_a_refund_reported_as_a_chargeback_falls_on_its_own_seller():
     assert cart.sellers_keep() == {"A": 50_00, "B": 20_00}
 
 
-def test_the_unassigned_part_of_a_dispute_is_shared():
-    """After their own losses A has 40.00 and B 10.00, so they bear 8.00 and 2.00 of the other 10.00."""
+def test_unassigned_part_of_a_dispute_is_shared_among_the_sellers():
+    """
+    Only 20.00 of the first dispute of 30.00 is assigned to A. After their own losses, A has 40.00 and
+    B 10.00, so they bear 8.00 and 2.00 of the unassigned 10.00.
+    """
     cart = Cart()
     cart.notify("first", "dispute lost", 30_00)
     cart.assign("first", A=20_00)
@@ -207,8 +216,11 @@ def test_the_unassigned_part_of_a_dispute_is_shared():
     assert cart.sellers_keep() == {"A": 32_00, "B": 8_00}
 
 
-def test_a_fully_assigned_dispute_takes_no_further_chargeback():
-    """B's dispute is lost with 10.00, but the provider has deducted 30.00 for it."""
+def test_seller_of_a_fully_assigned_dispute_bears_none_of_another_disputes_chargeback():
+    """
+    B's dispute is lost for 10.00, but the provider deducts 30.00 for it. B bears all 30.00, and A only
+    the assigned 20.00.
+    """
     cart = Cart()
     cart.notify("first", "dispute lost", 20_00)
     cart.assign("first", A=20_00)
@@ -219,8 +231,8 @@ def test_a_fully_assigned_dispute_takes_no_further_chargeback():
     assert cart.sellers_keep() == {"A": 40_00, "B": 10_00}
 
 
-def test_an_assigned_refund_leaves_the_chargeback_to_the_dispute():
-    """The refunds leave A 40.00 and B 20.00, so they bear 20.00 and 10.00 of the dispute."""
+def test_chargeback_is_shared_among_sellers_although_a_refund_is_assigned_to_one():
+    """The refunds leave A 40.00 and B 20.00, so they bear 20.00 and 10.00 of the 30.00 chargeback."""
     cart = Cart()
     cart.notify("dashboard", "refund refunded", 20_00)
     cart.assign("dashboard", A=20_00)
@@ -233,7 +245,7 @@ def test_an_assigned_refund_leaves_the_chargeback_to_the_dispute():
     assert cart.sellers_keep() == {"A": 20_00, "B": 10_00}
 
 
-def test_an_assigned_dispute_leaves_the_refund_line_to_the_failed_refund():
+def test_deducted_failed_refund_is_borne_by_its_seller_despite_an_assigned_dispute():
     cart = Cart()
     cart.notify("dispute", "dispute lost", 30_00)
     cart.assign("dispute", A=30_00)
@@ -254,8 +266,11 @@ def test_a_new_chargeback_is_shared_once_a_won_dispute_is_reversed():
     assert cart.sellers_keep() == {"A": 54_00, "B": 36_00}
 
 
-def test_a_reversal_counts_for_the_older_of_two_won_disputes():
-    """B still bears 10.00. Of the new chargeback of 9.00, A bears 6.00 and B 3.00."""
+def test_chargeback_reversal_is_credited_to_the_older_of_two_won_disputes():
+    """
+    The reversal returns A's 20.00, while B still bears 10.00. That leaves A 60.00 and B 30.00, so they
+    bear 6.00 and 3.00 of the new chargeback of 9.00.
+    """
     cart = Cart()
     cart.notify("older", "dispute won", 20_00, A=20_00)
     cart.notify("newer", "dispute won", 10_00, B=10_00)
@@ -266,8 +281,11 @@ def test_a_reversal_counts_for_the_older_of_two_won_disputes():
     assert cart.sellers_keep() == {"A": 54_00, "B": 27_00}
 
 
-def test_a_chargeback_beyond_a_won_dispute_is_shared():
-    """B bears 20.00 until the reversal. Of the other 20.00, A bears 15.00 and B 5.00."""
+def test_chargeback_amount_exceeding_a_won_dispute_is_shared_among_the_sellers():
+    """
+    Of the 40.00 chargeback, B bears the won dispute's 20.00 until it is reversed. Of the other 20.00,
+    A bears 15.00 and B 5.00.
+    """
     cart = Cart()
     cart.notify("dispute", "dispute won", 20_00, B=20_00)
     cart.book("chargeback", 40_00)
@@ -275,7 +293,7 @@ def test_a_chargeback_beyond_a_won_dispute_is_shared():
     assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
 
 
-def test_a_chargeback_beyond_a_lost_dispute_empties_its_seller_first():
+def test_chargeback_exceeding_a_lost_dispute_is_taken_from_the_disputed_seller_first():
     cart = Cart()
     cart.notify("dispute", "dispute lost", 30_00, B=30_00)
     cart.book("chargeback", 50_00)

@@ -119,5 +119,5 @@ STORIES = {
 
 
 @pytest.mark.parametrize(("cases", "books", "expected"), STORIES.values(), ids=STORIES)
-def test_kept_amounts_are_the_same_before_and_after_the_providers_report(cases, books, expected):
+def test_sellers_projected_amounts_are_the_same_before_and_after_the_providers_report(cases, books, expected):
     assert [kept(cases, **booked) for booked in books] == [expected] * len(books)

@@ -20,8 +20,8 @@ from tests.unit.ledger.card_cart import Cart
 AMOUNT = 5
 
 
-def test_sellers_bear_the_larger_of_declared_and_deducted_for_all_totals():
-    """Every cent of the provider's lines is also accounted for exactly once."""
+def test_sellers_bear_the_larger_of_shop_requested_refunds_and_provider_deductions():
+    """The test also checks that every cent in the provider's report is accounted for exactly once."""
     for paid, declared, deducted, reimbursed in itertools.product(range(9), range(6), range(12), range(6)):
         if declared + reimbursed > AMOUNT:
             continue
@@ -51,7 +51,7 @@ def test_a_cancelled_order_is_never_funded():
     assert (position.credited_minor, position.surplus_minor) == (0, 3)
 
 
-def test_unnamed_seller_bears_only_the_loss_beyond_all_assigned_shares():
+def test_seller_without_an_assigned_loss_bears_only_what_exceeds_the_assigned_amounts():
     for declared, deducted, standing, withdrawn in itertools.product(range(7), range(20), range(9), range(4)):
         rooms = {"a": 6 - declared, "b": 4}
         totals = Totals(10, 10, declared, deducted, shares=(Share("a", rooms["a"], standing, withdrawn),))
@@ -111,7 +111,7 @@ def test_sellers_bear_the_amount_returned_to_the_buyer_once(
     assert position.excess_minor == shop_bears
 
 
-def test_refund_does_not_complete_a_short_payment_until_the_upgrade_is_finalized():
+def test_refund_does_not_make_an_underpaid_order_paid_until_the_upgrade_is_finalized():
     assert not Totals(100_00, 60_00, 40_00, 0, may_be_short=False).is_paid
 
 
@@ -156,11 +156,14 @@ def test_disputed_seller_bears_deductions_first_up_to_their_split(facts, deducte
     ],
 )
 def test_disputed_sellers_share_in_proportion_to_what_they_have_left(facts):
-    """A bears the first 20.00 alone. Both then have 40.00, so each bears half of the other 40.00."""
+    """
+    A alone bears the first 20.00 of the 60.00 deducted. A and B then have 40.00 each, so each bears
+    half of the remaining 40.00.
+    """
     assert outcome(b={"disputed": 40_00}, deducted=60_00, **facts) == (20_00, 20_00, 0)
 
 
-def test_lost_dispute_charges_its_seller_only_the_resolved_amount():
+def test_deduction_beyond_a_lost_disputes_resolved_amount_is_shared_among_the_sellers():
     assert outcome(refunded_by_a=20_00, deducted=30_00) == (35_00, 35_00, 0)
 
 
@@ -226,7 +229,7 @@ def test_won_dispute_expects_no_reversal_of_another_cases_chargeback(
     assert divide_awaited(totals, ["A"], charged_back) == {"A": (awaited, awaited)}
 
 
-def test_reversal_of_one_won_dispute_is_allocated_to_its_sellers_in_turn():
+def test_expected_reversal_is_split_proportionally_and_repays_sellers_one_after_another():
     totals, _ = cart(a={"disputed": 60_00}, b={"disputed": 40_00}, deducted=50_00)
     assert divide_awaited(totals, ["A", "B"], 50_00) == {"A": (30_00, 30_00), "B": (20_00, 50_00)}
 
@@ -245,8 +248,13 @@ def test_operators_clawback_does_not_move_an_assigned_loss_to_another_seller():
         (48_00, [10_00, 32_00, 6_00], [10_00, 24_00, 0]),
     ],
 )
-def test_assigned_sellers_bear_the_shops_part_until_it_is_booked(chargeback, meanwhile, afterwards):
-    """A and B have shares of 30.00 each, but a refund of 20.00 has left A only 10.00."""
+def test_assigned_sellers_bear_the_shops_part_of_a_chargeback_until_that_part_is_booked(
+    chargeback, meanwhile, afterwards
+):
+    """
+    A and B are each assigned a loss of 30.00, but a refund has left A only 10.00. B bears what A
+    cannot cover, up to B's own assignment, until that shortfall is booked as the shop's cost.
+    """
     rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
     shares = (share("A", 10_00, standing=30_00), share("B", 40_00, standing=30_00))
     totals = Totals(100_00, 100_00, 20_00, 20_00 + chargeback, shares=shares)
@@ -257,7 +265,10 @@ def test_assigned_sellers_bear_the_shops_part_until_it_is_booked(chargeback, mea
 
 
 def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
-    """The standing shares explain all 40.00, half each. A has only 10.00, so the shop bears 10.00."""
+    """
+    The losses assigned to A and B cover the whole 40.00 chargeback, 20.00 each. A has only 10.00 left,
+    so the shop bears the other 10.00 and the disputed seller C bears nothing.
+    """
     rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
     shares = (
         share("A", 10_00, standing=30_00),
@@ -271,7 +282,7 @@ def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
     assert divide_chargeback(totals, position, rooms) == {"A": 10_00, "B": 20_00, "C": 0}
 
 
-def test_a_declared_refund_is_borne_once_if_its_notice_has_shares():
+def test_shop_requested_refund_is_charged_once_although_its_notice_also_names_the_seller():
     """A's refund is both requested and notified, but costs A only 20.00; the chargeback falls on B."""
     order = Cart()
     order.request_refund(A=20_00)
@@ -283,7 +294,7 @@ def test_a_declared_refund_is_borne_once_if_its_notice_has_shares():
     assert order.sellers_keep() == {"A": 40_00, "B": 20_00}
 
 
-def test_a_charged_back_resolution_leaves_another_sellers_refund_with_that_seller():
+def test_each_seller_bears_their_own_loss_after_a_lost_complaint_and_a_dashboard_refund():
     order = Cart()
     order.resolve_complaint(A=20_00)
     order.notify("dispute", "dispute lost", 20_00)
@@ -294,8 +305,11 @@ def test_a_charged_back_resolution_leaves_another_sellers_refund_with_that_selle
     assert order.sellers_keep() == {"A": 40_00, "B": 20_00}
 
 
-def test_a_short_payment_counts_as_the_line_of_a_declared_refund():
-    """So the booked refund line is B's. The dispute is the chargeback of A's resolution."""
+def test_underpayment_settles_a_shop_requested_refund_without_a_report_entry():
+    """
+    The 20.00 missing from the payment settles A's requested refund, so the refund entry of 10.00 is
+    B's. The chargeback of 10.00 settles the complaint that the shop resolved against A.
+    """
     order = Cart(paid=80_00)
     order.request_refund(A=20_00)
     order.notify("declared", "refund refunded", 20_00)
@@ -317,7 +331,7 @@ def test_unsettled_refund_does_not_shift_a_chargeback_from_the_disputed_seller()
     assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
 
 
-def test_a_refund_stays_frozen_if_a_won_complaint_explains_the_chargeback():
+def test_refund_notice_keeps_funds_frozen_if_the_only_deduction_belongs_to_a_won_dispute():
     order = Cart()
     order.book("chargeback", 30_00)
     order.win_own_dispute("A", charged_back=30_00)
@@ -327,7 +341,7 @@ def test_a_refund_stays_frozen_if_a_won_complaint_explains_the_chargeback():
     assert order.freezing_cases() == {"dashboard"}
 
 
-def test_a_dashboard_refund_stays_frozen_if_the_only_line_is_declared():
+def test_dashboard_refund_keeps_funds_frozen_if_the_only_entry_is_a_shop_requested_refund():
     order = Cart()
     order.request_refund(B=20_00)
     order.notify("dashboard", "refund refunded", 20_00, A=20_00)
@@ -337,8 +351,11 @@ def test_a_dashboard_refund_stays_frozen_if_the_only_line_is_declared():
     assert order.freezing_cases() == {"dashboard"}
 
 
-def test_a_chargeback_beyond_a_sellers_assignment_and_split_falls_on_others():
-    """B bears the assignment, the dispute and 20.00 more. The last 10.00 fall on A."""
+def test_chargeback_exceeding_the_named_sellers_whole_split_falls_on_the_other_seller():
+    """
+    Of the 50.00 chargeback, B bears the assigned 10.00, the disputed 10.00 and the remaining 20.00 of
+    B's split. A bears the last 10.00.
+    """
     order = Cart()
     order.assign("loss", B=10_00)
     order.notify("dispute", "dispute lost", 10_00, B=10_00)
@@ -348,8 +365,8 @@ def test_a_chargeback_beyond_a_sellers_assignment_and_split_falls_on_others():
     assert order.shop_bears() == 0
 
 
-def test_the_refund_of_a_surplus_takes_no_other_refunds_line():
-    """A bears the failed refund until its line is reversed."""
+def test_report_entry_of_a_failed_refund_is_not_matched_to_an_overpayment_refund():
+    """The provider deducted 10.00 for A's failed refund, so A bears it until the provider reverses it."""
     order = Cart(paid=120_00)
     order.notify("surplus", "refund refunded", 20_00)
     order.notify("dashboard", "refund failed", 10_00, A=10_00)
@@ -359,7 +376,7 @@ def test_the_refund_of_a_surplus_takes_no_other_refunds_line():
     assert order.sellers_keep() == {"A": 50_00, "B": 40_00}
 
 
-def test_a_named_refund_that_the_surplus_covers_unfreezes_with_its_line():
+def test_booked_refund_covered_by_an_overpayment_costs_sellers_nothing_and_freezes_nothing():
     order = Cart(paid=120_00)
     order.notify("dashboard", "refund refunded", 20_00, B=20_00)
     order.book("refund", 20_00)
@@ -368,7 +385,7 @@ def test_a_named_refund_that_the_surplus_covers_unfreezes_with_its_line():
     assert order.freezing_cases() == set()
 
 
-def test_the_notice_of_a_refund_paid_another_way_freezes_nothing():
+def test_notice_of_a_refund_that_the_shop_paid_itself_freezes_no_funds():
     order = Cart()
     order.refund_another_way(B=20_00)
     order.notify("declared", "refund refunded", 20_00)
@@ -392,7 +409,7 @@ def test_only_a_funded_order_shows_its_surplus_as_overpaid():
 
 
 def test_the_sellers_and_the_shops_parts_add_up_to_the_loss():
-    """Odd amounts leave cents to round in every step."""
+    """The amounts are chosen not to divide evenly, so that the allocation has to round."""
     amounts = (0, 7_01, 33_33)
     states = ("refund refunded", "refund failed", "dispute lost", "dispute won")
     for declared, assigned, state, refunded, charged_back in itertools.product(

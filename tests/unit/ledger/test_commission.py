@@ -18,10 +18,12 @@ from ledger.commission import Commission
         (0, 90_00, 0),
     ],
 )
-def test_a_splits_fee_replaces_the_shops_rate_and_shrinks_with_refunds(split_fee, kept, fee):
+def test_explicit_split_fee_overrides_the_shops_rate_and_shrinks_in_proportion_to_refunds(
+    split_fee, kept, fee
+):
     assert Commission(amount_minor=90_00, fee_bps=250, split_fee_minor=split_fee).on(kept) == fee
 
 
 @pytest.mark.parametrize("name", Commission.__struct_fields__)
-def test_each_field_is_an_integer_column_of_holds(name):
+def test_every_commission_field_is_an_integer_column_of_the_holds_table(name):
     assert holds.c[name].type.python_type is int

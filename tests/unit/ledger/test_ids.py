@@ -44,7 +44,7 @@ def test_derived_ids_keep_their_known_values() -> None:
     assert ids.refund_attempt_id(REFUND, 1) == "7f4110a9105181f68f5035b07ee4b203"
 
 
-def test_the_id_of_a_business_key_never_changes() -> None:
+def test_ids_derived_from_order_and_withdrawal_ids_keep_their_known_values() -> None:
     assert ids.order_answer_id("acme", "o-1") == UUID("8e724016-4431-8d91-a745-c4ec5d34414f")
     assert ids.order_closed_id("acme", "o-1") == UUID("d39b739e-c566-8854-bde8-9406c2b08ef3")
     assert payout_id_of("acme", "w-1") == UUID("1986ed42-fe32-8e16-a454-4846ddffaea0")
@@ -122,7 +122,10 @@ def test_batch_derivation_gives_the_same_ids_as_single_derivation(
 
 @given(kinds, parents, st.tuples(kinds, kinds))
 def test_ids_match_the_documented_hash_rule(kind: str, parent: UUID, parts: tuple[str, str]) -> None:
-    """Existing databases hold such ids. The expected values are built with UUID's own constructor."""
+    """
+    Existing databases contain ids derived by this rule, so it must not change. The expected values
+    are computed independently, with the standard UUID constructor.
+    """
     hashed = sha256(kind.encode() + b"|" + parent.bytes).digest()
     assert derive_id(kind, parent) == UUID(int=_as_version_8(parent.bytes[:6] + hashed[:10]))
     assert key_id(kind, *parts) == UUID(
@@ -130,6 +133,6 @@ def test_ids_match_the_documented_hash_rule(kind: str, parent: UUID, parts: tupl
     )
 
 
-def test_no_two_keys_collide_by_concatenation() -> None:
+def test_key_parts_with_the_same_concatenation_give_different_ids() -> None:
     assert key_id("order", "ab", "c") != key_id("order", "a", "bc")
     assert key_id("order", "a") != key_id("order", "a", "")

@@ -54,14 +54,16 @@ def test_amounts_are_shown_with_their_currencys_digits(minor: int, digits: int, 
     assert format_minor(minor, digits) == shown
 
 
-def test_last_unit_goes_to_the_largest_remainder_or_the_first_tie() -> None:
+def test_leftover_minor_unit_goes_to_the_largest_remainder_or_first_tied_share() -> None:
     assert share_out(100, [100, 200]) == [33, 67]
     assert share_out(1, [50, 50]) == [1, 0]
     assert share_out(300, [100, 200]) == [100, 200]
 
 
 @given(st.lists(st.integers(1, 10**15), min_size=1, max_size=64), st.data())
-def test_shares_add_up_and_none_exceeds_its_part(parts: list[int], data: st.DataObject) -> None:
+def test_proportional_shares_sum_to_the_amount_and_none_exceeds_its_weight(
+    parts: list[int], data: st.DataObject
+) -> None:
     came_back = data.draw(st.integers(1, sum(parts)))
     shares = share_out(came_back, parts)
     assert sum(shares) == came_back
@@ -72,5 +74,7 @@ def test_shares_add_up_and_none_exceeds_its_part(parts: list[int], data: st.Data
     ("split_fee", "released", "fee"),
     [(None, 90_00, 2_25), (9_00, 90_00, 9_00), (9_00, 60_00, 6_00), (1, 90_00, 1), (0, 90_00, 0)],
 )
-def test_a_splits_fee_replaces_the_shops_rate_and_shrinks_with_refunds(split_fee, released, fee):
+def test_explicit_split_fee_overrides_the_shops_rate_and_shrinks_in_proportion_to_refunds(
+    split_fee, released, fee
+):
     assert fee_minor(released, hold_rate_bps(250, split_fee, 90_00)) == fee

@@ -82,7 +82,9 @@ def play(commission, steps):
         (POSTAGE, [(100_00, 0)], 0, 8_00),
     ],
 )
-def test_a_refund_returns_the_commission_that_it_names(split, refunds, seller, shop, is_late):
+def test_refund_with_an_explicit_fee_returns_that_commission_before_or_after_release(
+    split, refunds, seller, shop, is_late
+):
     steps = [("take", name, *refund) for name, refund in enumerate(refunds)]
     assert play(split, [("release",), *steps] if is_late else [*steps, ("release",)]) == (seller, shop)
 
@@ -121,7 +123,7 @@ def histories(draw):
         [("release",), ("take", "x", 50_00), ("take", 1, 8_00, 8_00), ("undo", "x")],
     )
 )
-def test_seller_and_shop_end_with_the_same_money_in_any_order(history):
+def test_seller_and_shop_balances_do_not_depend_on_the_order_of_refunds_and_release(history):
     items, refunded, others, steps = history
     kept = [item for at, item in enumerate(items) if at not in refunded]
     price = sum(price for price, _ in kept)
@@ -133,7 +135,7 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(history):
 
 
 @given(histories(), st.integers(0, 10_000))
-def test_inconsistent_named_fees_give_the_same_balances_in_any_order(history, bps):
+def test_shop_balance_is_independent_of_event_order_even_with_inconsistent_refund_fees(history, bps):
     items, _, _, steps = history
     split = Commission(sum(price for price, _ in items), bps)
     undone = {step[1] for step in steps if step[0] == "undo"}
@@ -143,7 +145,7 @@ def test_inconsistent_named_fees_give_the_same_balances_in_any_order(history, bp
     assert min(seller, shop) >= 0
 
 
-def test_a_manual_clawback_does_not_change_a_named_fee():
+def test_manual_clawback_changes_a_refunds_explicit_fee_only_if_the_seller_has_too_little():
     share = ReleasedShare(70_00, 18_00, POSTAGE, manual_minor=20_00)
     assert share.with_refund(50_00, 5_00).fee_in(50_00) == 5_00
     # The seller has 70.00 left, so the fee pays what is missing.

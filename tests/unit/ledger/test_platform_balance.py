@@ -55,7 +55,7 @@ from workers.payout.transfers.decisions import (
         ),  # released without a credit: other sellers' money covers it
     ],
 )
-def test_payable_balance_leaves_sellers_and_buyers_covered(
+def test_payable_platform_balance_is_limited_by_seller_debts_chargebacks_and_losses(
     own: PlatformBalance, fees: int, recovered: int
 ) -> None:
     assert own.payable_minor(TransferSource.FEES) == fees

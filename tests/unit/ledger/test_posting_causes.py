@@ -7,12 +7,12 @@ from ledger.posting_causes import PURPOSE_OF, CauseKind, InTotals, find_kinds
 from ledger.postings import ACCOUNTS_OF, PostingKind, moves_cash
 
 
-def test_every_kind_of_posting_is_declared():
+def test_every_posting_kind_has_a_purpose_with_at_least_one_cause():
     missing = [kind for kind in PostingKind if kind not in PURPOSE_OF or not PURPOSE_OF[kind].causes]
     assert not missing, "declare each in PURPOSE_OF, in ledger/posting_causes.py"
 
 
-def test_every_kind_of_cause_has_a_lookup():
+def test_journal_can_look_up_every_kind_of_posting_cause():
     assert {*CauseKind} == LOOKED_UP, "add it to accounting/journal/causes.py"
 
 
@@ -28,7 +28,7 @@ def test_seller_totals_include_every_balance_change_except_payouts_and_cash():
         assert is_payment or not effect_of(kind, 1), kind
 
 
-def test_posting_kinds_are_filtered_by_role_in_totals_and_by_cause():
+def test_find_kinds_filters_posting_kinds_by_seller_totals_category_and_by_cause():
     assert find_kinds(InTotals.CARRY_OVER) == [PostingKind.CARRIED_OVER]
     assert find_kinds(InTotals.HOLD_CHANGE, CauseKind.HOLD) == [PostingKind.RELEASED, PostingKind.FEE_TAKEN]
     assert find_kinds(InTotals.CARRY_OVER, CauseKind.HOLD) == []

@@ -8,7 +8,7 @@ from ledger.protection_period import choose_days, ends_at
 
 
 @pytest.mark.parametrize(("asked", "days"), [(None, 5), (3, 3), (7, 7)])
-def test_an_orders_own_period_replaces_the_shops(asked, days):
+def test_protection_period_set_on_an_order_overrides_the_shops_default(asked, days):
     assert choose_days(shop_days=5, asked_days=asked) == days
 
 

@@ -60,7 +60,7 @@ def test_a_day_that_arrives_in_order_stays_in_order(balances):
 
 
 @given(st.lists(st.builds(Statement, st.integers(0, 3), st.integers(0, 3)), max_size=8))
-def test_no_statement_is_lost_from_a_day_with_gaps(statements):
+def test_ordering_keeps_every_statement_even_if_the_balances_do_not_chain(statements):
     assert sorted(in_order(statements), key=id) == sorted(statements, key=id)
 
 
@@ -72,7 +72,7 @@ def test_day_with_a_gap_is_ordered_from_the_previous_closing_balance():
         assert in_order([friday, *arrived]) == [friday, first, second, after_gap]
 
 
-def test_skipped_sequence_number_is_a_gap_although_the_balances_chain_backwards():
+def test_statements_with_a_sequence_gap_keep_their_order_although_balances_chain_in_reverse():
     friday = Statement(0, 0, FRIDAY)
     numbered = [Statement(0, 200, sequence=5), Statement(50, 0, sequence=7)]
     assert in_order([friday, *numbered]) == [friday, *numbered]

@@ -39,13 +39,13 @@ HELD, FROZEN, RELEASED, REFUNDED, CANCELLED = HoldState
         (Backing(is_backed=False), HoldFacts(REFUNDED, is_due=True, refund_waits=True), Why.NO_CREDIT),
     ],
 )
-def test_hold_reports_missing_conditions_before_remaining_time(
+def test_hold_reports_blockers_such_as_a_dispute_in_preference_to_its_protection_period(
     backing: Backing, hold: HoldFacts, why: Why | None
 ) -> None:
     assert why_hold_waits(backing, hold) is why
 
 
-def test_protection_period_is_reported_only_without_another_reason() -> None:
+def test_dispute_outranks_protection_period_and_manual_review_as_the_waiting_reason() -> None:
     assert first_of([Why.PERIOD, None, Why.DISPUTED, Why.PEOPLE]) is Why.DISPUTED
     assert first_of([None]) is None
 

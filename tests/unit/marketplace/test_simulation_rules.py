@@ -66,12 +66,15 @@ def test_every_shop_option_is_simulated_or_explicitly_excluded(command, options_
 
 
 def test_every_inbound_event_is_simulated_or_explicitly_excluded():
-    """The fixed seed's test checks that each is really sent."""
+    """
+    This test only searches the source. The simulation run with the fixed seed checks that each
+    event type is really sent.
+    """
     source = "".join(path.read_text() for path in FILES if path.name != "coverage.py")
     assert {type_ for type_ in INBOUND if f'"{type_}"' not in source} == EXCLUDED_EVENTS.keys()
 
 
-def test_fixed_seed_covers_every_story_channel_and_report_format():
+def test_fixed_seed_plans_every_scenario_event_channel_and_report_format():
     orders = [order for shop in PLAN.shops for order in shop.orders]
     played = {story for order in orders for story in (order.payment, order.after_sale)}
     played |= {story for shop in PLAN.shops for story in (*shop.sellers.values(), *shop.incidents)}
@@ -108,7 +111,7 @@ def test_seller_is_due_each_kept_articles_price_less_commission(returned, due):
     assert item.due == due
 
 
-def test_selecting_one_order_keeps_its_plan_and_shop_terms():
+def test_narrowing_a_simulation_to_one_order_leaves_that_order_and_its_shop_terms_unchanged():
     shop = PLAN.shops[0]
     alone = Plan(FIXED_SEED, FIXED_ORDERS)
     alone.keep_only(shop.orders[-1].id)
@@ -145,7 +148,7 @@ def test_upload_begun_before_a_payout_stop_is_no_violation():
     )
 
 
-def test_unreferenced_mix_omits_more_payment_references_than_the_ordinary_mix():
+def test_unreferenced_scenario_mix_has_over_four_times_as_many_payments_without_a_reference():
     def omitted(mix):
         orders = [order for shop in Plan(1, 3_000, mix).shops for order in shop.orders]
         return sum(order.payment.name == "leaves_out_the_reference" for order in orders)

@@ -96,7 +96,6 @@ def test_equivalent_time_formats_give_the_same_hash() -> None:
 
 @given(st.data())
 def test_orders_have_equal_hashes_only_if_their_values_are_equal(drawn: Any) -> None:
-    """The amount is the sum of the generated splits, so that every order is valid."""
     ids = st.text(st.characters(min_codepoint=32, max_codepoint=126), min_size=1, max_size=64)
     first, other = (
         {
@@ -148,7 +147,7 @@ def test_passkey_signature_does_not_change_the_hash(type_):
     assert hash_of(type_, signed) == hash_of(type_, VALID_DATA[type_])
 
 
-def test_resealing_a_request_does_not_change_the_hash() -> None:
+def test_encrypted_part_of_a_withdrawal_request_does_not_affect_the_hash() -> None:
     data = valid_data("withdrawal.requested")
     assert hash_of("withdrawal.requested", data | {"sealed": "x" + SEALED}) == hash_of(
         "withdrawal.requested", data
@@ -162,7 +161,10 @@ def test_array_order_changes_the_hash() -> None:
 
 
 def test_explicit_default_hashes_differently_from_an_omitted_field() -> None:
-    """The shop's default protection period may change, but the message's content must not."""
+    """
+    Defaults are not filled in before hashing, because a shop's default protection period can
+    change, and a resent message must keep its hash.
+    """
     data = valid_data("order.paid")
     del data["protection_days"]
     assert hash_of("order.paid", data) != hash_of("order.paid", data | {"protection_days": 7})

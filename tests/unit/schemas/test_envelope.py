@@ -124,7 +124,7 @@ def test_unsupported_content_type_is_refused_as_wrong_form(content_type: str | N
     assert reason_of(as_json(an_event()), content_type) is QuarantineReason.WRONG_FORM
 
 
-def test_a_batch_declared_as_one_event_is_refused() -> None:
+def test_batch_sent_with_the_single_event_content_type_is_refused() -> None:
     assert reason_of(as_json([an_event()]), SINGLE_CONTENT_TYPE) is QuarantineReason.BAD_ENVELOPE
 
 
@@ -154,7 +154,10 @@ def test_dramatiq_envelope_is_refused(content_type: str | None) -> None:
 
 @pytest.mark.parametrize("options", [None, [], "x", {"throws": ["Exception"]}])
 def test_event_with_dramatiq_envelope_keys_is_refused(options: object) -> None:
-    """Those keys are not valid attribute names, so nothing of them reaches Dramatiq."""
+    """
+    Dramatiq's envelope keys are not valid CloudEvents attribute names, so a sender cannot use
+    them to pass options to Dramatiq.
+    """
     event = an_event() | DRAMATIQ_ENVELOPE | {"options": options}
     assert reason_of(as_json(event)) is QuarantineReason.BAD_ENVELOPE
 
@@ -162,7 +165,7 @@ def test_event_with_dramatiq_envelope_keys_is_refused(options: object) -> None:
 @pytest.mark.parametrize(
     "spoiled", ['"amount": 1, "amount": 12000', '"amount": ' + "9" * 5_000, '"amount": 1e999']
 )
-def test_a_bad_event_of_a_batch_never_harms_the_others(spoiled: str) -> None:
+def test_event_with_invalid_data_leaves_the_other_events_of_its_batch_valid(spoiled: str) -> None:
     events = [as_json(an_event(id=f"e-{number}")) for number in range(3)]
     events[1] = events[1].replace(b'"amount": 12000', spoiled.encode())
     envelopes = parse_message(b"[" + b",".join(events) + b"]", BATCH_CONTENT_TYPE)

@@ -146,7 +146,7 @@ def test_inbound_event_type_is_present_in_every_required_file(model):
     assert find_missing_places(model) == []
 
 
-def test_new_event_type_is_reported_with_every_file_that_lacks_it():
+def test_completeness_check_lists_every_file_that_lacks_a_new_event_type():
     assert find_missing_places(Dummy) == [
         "schemas/inbound.py: list it in INBOUND",
         "schemas/outgoing.py: add its answers",
@@ -161,7 +161,7 @@ def test_new_event_type_is_reported_with_every_file_that_lacks_it():
 
 
 @pytest.mark.system
-def test_routing_rights_ordering_and_replay_follow_from_the_declaration():
+def test_new_event_type_gets_routing_permissions_ordering_and_replay_from_its_declaration():
     ran = subprocess.run(
         [sys.executable, "-c", _WITH_A_DUMMY], cwd=CHECKOUT, capture_output=True, text=True, check=True
     )
@@ -176,7 +176,7 @@ def test_routing_rights_ordering_and_replay_follow_from_the_declaration():
     }
 
 
-def test_a_new_kind_of_dispute_cannot_inherit_its_handling():
+def test_event_subclass_that_does_not_declare_its_own_handling_raises_type_error():
     class Escalated(DisputeOpened):
         TYPE: ClassVar[str] = "dispute.escalated"
 
@@ -185,6 +185,6 @@ def test_a_new_kind_of_dispute_cannot_inherit_its_handling():
 
 
 @pytest.mark.parametrize("change", [{"blocks": ()}, {"replay": None}, {"replay": ReplayKind.INFLOW}])
-def test_an_event_that_reduces_money_cannot_opt_out_of_ordering(change):
+def test_event_type_that_reduces_a_balance_must_declare_what_it_blocks_and_its_replay_order(change):
     with pytest.raises(ValueError, match="an event that reduces something must"):
         replace(Dummy.HANDLING, **change)

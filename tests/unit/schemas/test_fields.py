@@ -72,14 +72,16 @@ def test_formatted_time_parses_back_to_the_same_instant(instant: datetime) -> No
 
 @pytest.mark.parametrize("kind", [AmountMinor, ProtectionDays])
 @pytest.mark.parametrize("value", ["5", 5.0, True, b"5", None], ids=repr)
-def test_integers_are_strict_in_every_model(kind: object, value: object) -> None:
+def test_amount_and_protection_days_refuse_non_integers_instead_of_converting_them(
+    kind: object, value: object
+) -> None:
     assert TypeAdapter(kind).validate_python(5) == 5
     with pytest.raises(ValidationError):
         TypeAdapter(kind).validate_python(value)
 
 
 @pytest.mark.parametrize("value", [5, b"x", None, True], ids=repr)
-def test_ids_are_strict_in_every_model(value: object) -> None:
+def test_external_id_refuses_non_strings_instead_of_converting_them(value: object) -> None:
     with pytest.raises(ValidationError):
         TypeAdapter(ExternalId).validate_python(value)
 
@@ -143,7 +145,10 @@ def test_a_password_is_not_in_its_repr() -> None:
 
 
 def test_no_currency_is_lost_or_rescaled_when_the_iso4217_package_changes(monkeypatch):
-    """Fails when an update of the package brings a code that `schemas/currencies.py` does not list yet."""
+    """
+    This test also fails if an update of `iso4217` adds a currency code. Add the new code to
+    `schemas/currencies.py`.
+    """
     monkeypatch.setattr("iso4217.Currency", [SimpleNamespace(code="EUR", exponent=3)])
     later = runpy.run_path(currencies.__file__)
     assert later["CURRENCY_DIGITS"] == CURRENCY_DIGITS

@@ -77,7 +77,7 @@ def _models_within(annotation: Any) -> Iterator[type[BaseModel]]:
         yield from _models_within(argument)
 
 
-def test_value_table_covers_every_field_of_every_inbound_event() -> None:
+def test_table_of_test_values_covers_every_field_of_every_inbound_event() -> None:
     assert {type_: set(rows) for type_, rows in TABLE.items()} == {
         type_: set(_paths_of(model)) for type_, model in INBOUND.items()
     }
@@ -138,12 +138,12 @@ def test_a_splits_fee_is_optional_and_at_most_its_amount():
         ),
     ],
 )
-def test_fields_that_contradict_a_schedule_are_refused(type_, changes, detail):
+def test_inconsistent_payout_schedule_fields_are_refused_with_an_explanation(type_, changes, detail):
     assert parse_and_validate(type_, valid_data(type_) | changes).detail.startswith(detail)
 
 
 @pytest.mark.parametrize("name", CARD)
-def test_a_provider_and_its_reference_are_given_together(name):
+def test_order_with_only_one_of_provider_and_provider_reference_is_refused(name):
     checked = parse_and_validate("order.paid", valid_data("order.paid") | {name: CARD[name]})
     assert checked.detail == "provider, provider_reference: give both or neither"
 
@@ -156,7 +156,7 @@ def test_a_provider_and_its_reference_are_given_together(name):
         ({"kind": "payment", "gross": 0, "net": -2}, "positive"),
     ],
 )
-def test_settlement_line_with_inconsistent_amounts_is_refused(changes, cause):
+def test_settlement_report_entry_with_inconsistent_amounts_is_refused(changes, cause):
     data = valid_data("provider.settled")
     assert (
         cause in parse_and_validate("provider.settled", data | {"lines": [data["lines"][0] | changes]}).detail

@@ -64,7 +64,10 @@ def assert_same(body: bytes, content_type: str) -> bool:
 
 
 def test_fast_and_full_models_have_the_same_fields_in_order() -> None:
-    """The order defines the hashed canonical form, and stored hashes must identify duplicates for ever."""
+    """
+    The content hash depends on the order of the fields. If the two models differed, a resent
+    event might not be recognized as a duplicate.
+    """
     assert list(FastOrder.__struct_fields__) == list(OrderPaid.model_fields)
     assert [*FastSplit.__struct_fields__, "fee"] == list(Split.model_fields)
 
@@ -102,14 +105,19 @@ def test_order_with_a_split_fee_skips_the_fast_path():
         ("2026-11-23T08:00:00", False),
     ],
 )
-def test_both_paths_read_and_hash_every_time_format_alike(paid_at: str, *, quickly: bool) -> None:
+def test_fast_path_declines_a_timestamp_or_reads_and_hashes_it_as_full_validation_does(
+    paid_at: str, *, quickly: bool
+) -> None:
     event = an_event(time=paid_at)
     event["data"]["paid_at"] = paid_at
     assert assert_same(json.dumps(event).encode(), SINGLE_CONTENT_TYPE) is quickly
 
 
 def test_fast_path_declines_a_field_with_a_line_feed() -> None:
-    """The fast path joins text fields by line feeds to check them at once, so one field could pass as two."""
+    """
+    The fast path joins all text fields with line feeds and checks them together, so a field
+    that contains a line feed could pass as two valid fields.
+    """
     event = an_event()
     event["data"] |= {
         "order_id": "o-1\nb-1",
@@ -167,7 +175,9 @@ def test_common_messages_take_the_fast_path() -> None:
         (b"}}", b"}"),
     ],
 )
-def test_doubtful_messages_get_full_validation(old: bytes, new: bytes) -> None:
+def test_fast_path_declines_messages_with_duplicate_keys_or_unusual_or_invalid_values(
+    old: bytes, new: bytes
+) -> None:
     body = json.dumps(an_event()).encode()
     assert old in body
     assert not assert_same(body.replace(old, new), SINGLE_CONTENT_TYPE)
@@ -188,7 +198,10 @@ def test_fast_path_declines_an_event_padded_above_the_size_limit() -> None:
 
 
 def test_largest_valid_event_is_far_below_the_size_limit() -> None:
-    """So the fast path need not measure each event of a batch: only white space could make one too large."""
+    """
+    Only white space can push a valid event over the size limit, so the fast path need not
+    measure each event of a batch.
+    """
     event = an_event(id="~" * 64, source="/shops/" + "a" * 64)
     event["data"] |= {
         "order_id": "~" * 64,
@@ -214,7 +227,9 @@ _VALUES = st.one_of(
 
 
 @given(st.data())
-def test_fast_path_agrees_or_declines_when_fields_are_mutated(data: st.DataObject) -> None:
+def test_fast_path_declines_or_agrees_with_full_validation_when_fields_are_mutated(
+    data: st.DataObject,
+) -> None:
     event = an_event()
     places = [event, event["data"], event["data"]["splits"][0]]
     for _ in range(data.draw(st.integers(0, 2))):
@@ -230,7 +245,9 @@ def test_fast_path_agrees_or_declines_when_fields_are_mutated(data: st.DataObjec
 
 
 @given(st.data())
-def test_fast_path_agrees_or_declines_when_bytes_are_mutated(data: st.DataObject) -> None:
+def test_fast_path_declines_or_agrees_with_full_validation_when_bytes_are_mutated(
+    data: st.DataObject,
+) -> None:
     body = json.dumps(an_event()).encode()
     start = data.draw(st.integers(0, len(body)))
     end = data.draw(st.integers(start, min(len(body), start + 40)))

@@ -51,18 +51,24 @@ def test_every_order_field_is_stored_and_shown(name, field):
     assert not missing, "\n".join(missing)
 
 
-def test_new_order_field_is_reported_missing_in_all_five_places():
+def test_completeness_check_lists_the_five_files_that_lack_a_new_order_field():
     assert len(find_missing_places("gift_wrapping", is_required=False)) == 5
 
 
 def test_order_fields_do_not_collide_with_columns_that_intake_fills():
-    """Intake would store its own value instead of the field's."""
+    """
+    If an order field had the name of such a column, intake would store its own value instead of
+    the value that the shop sent.
+    """
     shared = set(NewPayment.__struct_fields__) & OrderPaid.model_fields.keys()
     assert shared == {"order_id", "splits", "protection_days"}
 
 
 def test_the_api_publishes_all_details_of_an_order():
-    """It copies the fields that its model declares, so a forgotten one would be left out silently."""
+    """
+    The API copies only the fields that its response model declares, so a field missing from that
+    model would be omitted without an error.
+    """
     differing = {field.name for field in fields(OrderDetails)} ^ resources.OrderDetails.model_fields.keys()
     # The order's status has the first two.
     assert differing == {"amount_minor", "currency", *_NOT_IN_THE_API}

@@ -58,10 +58,10 @@ PUBLISHED = {
 }
 
 
-def test_every_published_enum_field_has_a_listed_source():
+def test_every_enum_field_of_the_published_schemas_is_paired_with_its_values_in_the_code():
     assert PUBLISHED.keys() == SOURCES.keys()
 
 
 @pytest.mark.parametrize("field", SOURCES, ids=" ".join)
-def test_published_enum_has_exactly_the_values_of_its_source(field):
+def test_published_enum_lists_exactly_the_values_that_the_code_can_send(field):
     assert PUBLISHED[field] == set(SOURCES[field])

@@ -67,7 +67,7 @@ def test_a_missing_field_is_refused(model: type[BaseModel], data: dict[str, Any]
 
 
 @pytest.mark.parametrize(("model", "data", "name"), FIELDS)
-def test_a_wrong_value_is_refused_and_never_shown(
+def test_invalid_sealed_value_is_refused_without_appearing_in_the_error(
     model: type[BaseModel], data: dict[str, Any], name: str
 ) -> None:
     for value in (None, 7.5, True, [], {}, "", "x" * 5_000, "a\x00b"):
@@ -90,7 +90,9 @@ def test_a_destination_needs_each_of_its_fields(destination: dict[str, str], nam
 
 
 @pytest.mark.parametrize(("destination", "name"), DESTINATION_FIELDS)
-def test_a_wrong_destination_is_refused_and_never_shown(destination: dict[str, str], name: str) -> None:
+def test_invalid_payout_destination_is_refused_without_appearing_in_the_error(
+    destination: dict[str, str], name: str
+) -> None:
     for value in (None, 7, True, [], {}, "", "SECRET" * 40, "SECRET\n", "SECRET\x00", "SECRETé\ud800"):
         spoiled = {**CONTENTS[0][1], "destination": destination | {name: value}}
         assert "SECRET" not in refused_messages(SealedEnrolment, spoiled)

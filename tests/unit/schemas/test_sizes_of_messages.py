@@ -46,7 +46,7 @@ def verdicts_of(*events: bytes) -> list[object]:
     return [validate_data(envelope.type, envelope.data) for envelope in envelopes]
 
 
-def test_an_oversized_event_in_a_batch_is_refused_alone() -> None:
+def test_oversized_event_is_refused_while_the_rest_of_its_batch_is_accepted() -> None:
     before, large, after = verdicts_of(
         as_json(an_event(id="e-0")), event_of_size(MAX_EVENT_BYTES + 1), event_of_size(MAX_EVENT_BYTES, "e-2")
     )
@@ -66,7 +66,7 @@ def test_an_events_size_is_counted_in_bytes_not_in_characters() -> None:
     assert isinstance(verdicts_of(body)[0], InvalidData)
 
 
-def test_a_full_body_of_large_events_is_read() -> None:
+def test_batch_of_maximum_size_events_that_fills_the_body_limit_is_parsed() -> None:
     count = MAX_BODY_BYTES // (MAX_EVENT_BYTES + 1)
     body = b"[" + b",".join(event_of_size(MAX_EVENT_BYTES, f"e-{n}") for n in range(count)) + b"]"
     assert len(parse_message(body, BATCH_CONTENT_TYPE)) == count

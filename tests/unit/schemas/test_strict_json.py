@@ -53,7 +53,7 @@ def test_a_body_that_is_not_json_is_quarantined(body: bytes, content_type: str) 
 
 
 @pytest.mark.parametrize("tail", [b"", b",", b", ]", b" x]", b"}", b"] x", b"]]", b",,]"])
-def test_a_batch_that_does_not_end_properly_is_not_json(tail: bytes) -> None:
+def test_batch_with_a_malformed_ending_is_refused_as_not_json(tail: bytes) -> None:
     assert reason_of(b"[" + as_json(an_event()) + tail, BATCH_CONTENT_TYPE) is QuarantineReason.NOT_JSON
 
 
@@ -159,7 +159,9 @@ JSON_VALUES = st.recursive(
 @given(
     JSON_VALUES, st.sampled_from(["order_id", "splits", "amount", "paid_at", "currency", "note", "\ud800"])
 )
-def test_arbitrary_data_is_validated_and_hashed_without_other_errors(value: object, name: str) -> None:
+def test_arbitrary_json_in_an_order_field_is_validated_and_hashed_without_an_exception(
+    value: object, name: str
+) -> None:
     envelope = parse_one(an_event(data=valid_data("order.paid") | {name: value}))
     checked = validate_data("order.paid", envelope.data)
     if isinstance(checked, InvalidData):

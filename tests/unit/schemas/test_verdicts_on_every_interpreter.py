@@ -23,7 +23,7 @@ _UNICODE_14 = "bf59c60ab9d5f522f578647a0dbb3ea60257e6b004b309febc7af7fe6b1b85ac"
 _LINES = [json.loads(line) for line in CORPUS.read_text(encoding="ascii").splitlines()]
 
 
-def test_every_recorded_message_gets_its_recorded_verdict() -> None:
+def test_every_corpus_message_gets_the_validation_result_recorded_for_it() -> None:
     differing = []
     for line in _LINES:
         actual = verdicts(line["content_type"], line["body"].encode("latin-1"))
@@ -43,7 +43,7 @@ def test_fast_path_accepts_only_messages_recorded_as_valid() -> None:
     assert [actual for _, actual in accepted] == [recorded for recorded, _ in accepted]
 
 
-def test_every_message_of_the_corpus_is_recorded() -> None:
+def test_recorded_results_cover_exactly_the_messages_of_the_test_corpus() -> None:
     recorded = [(line["content_type"], line["body"].encode("latin-1")) for line in _LINES]
     assert recorded == list(messages())
 
@@ -52,13 +52,19 @@ def test_every_message_of_the_corpus_is_recorded() -> None:
     "text", ["2026-11-23T24:00:00Z", "2026-11-23T23:60:00Z", "2026-11-23T23:59:60Z", "2026-11-23T24:00:00.0Z"]
 )
 def test_hour_24_and_second_60_are_refused_by_our_own_pattern(text: str) -> None:
-    """Python 3.14 reads hour 24 as the next day's midnight, 3.13 refuses it."""
+    """
+    Python 3.14 reads hour 24 as the next day's midnight and 3.13 refuses it, so the result must
+    not be left to Python's parser.
+    """
     with pytest.raises(ValueError, match="not an RFC 3339 time"):
         parse_rfc3339(text)
 
 
 def test_normalization_tables_match_unicode_14_outside_the_excluded_ranges() -> None:
-    """Fails on a Python with newer tables. Add the new code points to `NEWER_THAN_UNICODE_14` then."""
+    """
+    This test fails on a Python whose Unicode tables add combining or decomposable characters.
+    To fix it, add their code points to `NEWER_THAN_UNICODE_14`.
+    """
     newer = _newer()
     composing = [
         f"{code:x} {unicodedata.combining(letter)} {unicodedata.decomposition(letter)}"
@@ -75,13 +81,13 @@ def test_nfc_neither_reorders_nor_composes_characters_newer_than_unicode_14() ->
 
 
 def test_letters_newer_than_pythons_unicode_tables_are_valid_in_names() -> None:
-    """U+31350 is a letter of Unicode 15, for names in Chinese: Python 3.11 does not know it."""
+    """U+31350 is a Chinese character added in Unicode 15, which Python 3.11 does not support."""
     assert all(map(is_nameable, ("Zoë", "张伟", "ⵣ", "Ω", "7", "\U00031350", "\U0001e4d0")))
     assert not any(map(is_nameable, ("", " ", "...", "—", "\u00d7", "\u0301", "🙂", "a🙂", "a\u202eb")))
 
 
 @pytest.mark.parametrize("text", ["a\nb", "\x85", "a\u2028", "\u2029", "\ud800", "\x7f"], ids=ascii)
-def test_text_with_control_characters_or_separators_is_not_one_line(text: str) -> None:
+def test_single_line_check_refuses_control_characters_line_separators_and_lone_surrogates(text: str) -> None:
     assert not is_one_line(text)
 
 

@@ -66,8 +66,11 @@ def test_exit_code_is_that_of_the_worst_result(codes: list[int], exit_code: int)
     assert worst(codes) == exit_code
 
 
-def test_all_locks_agree_on_each_version() -> None:
-    """They share one environment; otherwise `make test` could not follow `make bench`."""
+def test_all_lock_files_pin_each_package_to_the_same_version() -> None:
+    """
+    All lock files are installed into one environment. With conflicting versions, `make bench`
+    would break a later `make test`.
+    """
     locks = "".join(lock.read_text() for lock in Path(__file__).parents[3].glob("requirements/*.lock"))
     pins = {line.split()[0] for line in locks.splitlines() if "==" in line}
     names = [pin.partition("==")[0] for pin in pins]

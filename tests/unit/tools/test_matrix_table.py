@@ -91,7 +91,7 @@ def test_aborted_run_keeps_the_systems_previous_row(
     assert (tmp_path / "page.md").read_text() == kept
 
 
-def test_page_table_matches_the_stored_results() -> None:
+def test_documented_table_of_tested_systems_matches_the_stored_results() -> None:
     page = matrix_table.PAGE.read_text(encoding="utf-8")
     kept = (
         json.loads(matrix_table.RESULTS.read_text(encoding="utf-8")) if matrix_table.RESULTS.exists() else []

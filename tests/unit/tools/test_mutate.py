@@ -60,11 +60,11 @@ def run_in(folder, files, *arguments):
         ("a[-1] * len('b + c')", []),
     ],
 )
-def test_each_operator_is_changed_once(code, expected):
+def test_each_operator_in_an_expression_yields_exactly_one_mutant(code, expected):
     assert [ast.unparse(mutant.new) for mutant in mutate.find_mutants(ast.parse(code))] == expected
 
 
-def test_extra_test_files_exist_and_belong_to_rules(monkeypatch):
+def test_extra_test_files_exist_and_are_listed_only_for_modules_that_are_mutated(monkeypatch):
     monkeypatch.chdir(CHECKOUT)
     for source in map(Path, mutate.EXTRA_TESTS):
         assert source in mutate.find_rules()
@@ -134,7 +134,7 @@ def rule_and_test(name, *, caught, missed):
     return {f"ledger/{name}.py": f"SUMS = [{sums}]", f"tests/unit/ledger/test_{name}.py": test}
 
 
-def test_file_below_the_mark_fails_although_the_total_reaches_it(tmp_path):
+def test_run_fails_if_one_file_scores_below_90_percent_although_the_total_does_not(tmp_path):
     well_tested = rule_and_test("fees", caught=8, missed=0)
     poorly_tested = rule_and_test("costs", caught=1, missed=1)
 
@@ -145,7 +145,7 @@ def test_file_below_the_mark_fails_although_the_total_reaches_it(tmp_path):
     assert result.stderr == "ledger/costs.py is below 90 %. Add unit tests that catch its survivors.\n"
 
 
-def test_file_exactly_at_the_mark_passes(tmp_path):
+def test_run_passes_if_a_file_scores_exactly_90_percent(tmp_path):
     result = run_in(tmp_path, rule_and_test("fees", caught=9, missed=1))
 
     assert "90.0 %  ledger/fees.py: 9 of 10 caught" in result.stdout

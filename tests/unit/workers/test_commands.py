@@ -94,7 +94,10 @@ def test_count_of_tries_defaults_to_zero() -> None:
 
 
 def test_commands_carry_only_row_ids_and_a_retry_count() -> None:
-    """A forged command can then do nothing that the rows do not already allow."""
+    """
+    Commands carry no amounts or accounts, so a forged command can do nothing that the database
+    rows do not already allow.
+    """
     for kind in COMMANDS.values():
         for name in kind.model_fields:
             assert name.endswith(_OF_ROWS) or (kind, name) in {

@@ -29,13 +29,13 @@ STORED_FOR_PASSKEYS = [
 
 
 @pytest.mark.parametrize("detail", [*STORED_BY_GATES, refuse_until_finalized("it cannot be done").detail])
-def test_version_gate_refusal_is_recognized(detail):
+def test_stored_refusal_for_an_unfinalized_upgrade_is_recognized_by_its_text(detail):
     assert is_gate_refusal(detail)
     assert not is_new_passkey_refusal(detail)
 
 
 @pytest.mark.parametrize("detail", [*STORED_FOR_PASSKEYS, refuse_new_passkey("it is too long").detail])
-def test_a_new_passkeys_refusal_is_recognized(detail):
+def test_stored_refusal_of_a_new_passkey_is_recognized_by_its_text(detail):
     assert is_new_passkey_refusal(detail)
     assert not is_gate_refusal(detail)
 

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.typed_names
 WHY = ("--why", "ticket 1")
 
 
-def test_in_production_one_operator_lowers_exposure_and_tolerance(back_office, harness):
+def test_in_production_one_operator_can_lower_a_shops_risk_limits_but_not_raise_them(back_office, harness):
     shop = harness.a_shop(prefix="LOW")
     assert back_office.ada("operator", "production", "on", *WHY).exit_code == 0
 
@@ -174,7 +174,7 @@ def test_a_seller_is_frozen_while_approvals_is_down(staff, harness):
     assert "no operator" in staff.team.login("eve")(*freeze, "request").err
 
 
-def test_a_freeze_that_an_earlier_release_submitted_is_executed_alike(back_office, harness):
+def test_seller_freeze_submitted_in_an_earlier_versions_format_is_still_executed(back_office, harness):
     shop = harness.a_shop()
     harness.released_order(shop, splits={SELLER: 100})
     for options in ({"reason": "review"}, {"reason": "legal", "silent": True}):

@@ -27,21 +27,23 @@ def session_of(engine, command, request=None, **settings):
     )
 
 
-def test_a_command_above_its_limit_is_refused_before_it_executes(engine, monkeypatch):
+def test_clawback_above_the_single_operator_limit_is_refused_before_it_executes(engine, monkeypatch):
     monkeypatch.setattr(AddClawback, "execute", lambda *_: pytest.fail("it was executed"))
     command = AddClawback(shop="acme", seller="s-1", amount="1.01 EUR", why="fraud")
     with pytest.raises(ApprovalRequired, match=r"a clawback above 1\.00 EUR"):
         command.run(session_of(engine, command, claim_second_name_above_minor=100), rule=Rule.AS_REQUIRED)
 
 
-def test_an_approval_limit_is_not_stored_until_logins_are_enforced(harness):
+def test_setting_an_approval_limit_is_refused_until_operator_logins_are_enforced(harness):
     with pytest.raises(CommandFailed, match="apply only after"):
         execute(harness, SetApprovalLimit(kind="clawbacks", amount="5 EUR"))
     assert harness.value("SELECT count(*) FROM bounds") == 0
 
 
 @pytest.mark.parametrize(("kind", "selected"), [(ReplayMessages, 1), (DiscardMessages, 0)])
-def test_only_a_discard_leaves_out_messages_that_arrived_after_its_request(engine, kind, selected):
+def test_messages_quarantined_after_a_proposal_are_selected_by_replay_but_not_by_discard(
+    engine, kind, selected
+):
     message = a_message()
     record(engine, message)
     command = kind(reason=message.reason, dry_run=True, why="fixed")

@@ -204,7 +204,7 @@ def test_every_invariant_holds_in_a_rich_history(history: Engine) -> None:
 
 
 def test_history_has_data_for_every_invariant(history: Engine) -> None:
-    """Otherwise the test above would prove nothing."""
+    """An invariant that checks no rows always holds, so the history must give each one some rows."""
     with history.connect() as connection:
         assert [finding.check.name for finding in run_audit(connection) if finding.checked == 0] == []
 

@@ -181,7 +181,7 @@ def test_tampering_with_a_release_block_fails_the_audit(history: Engine, stateme
         assert violations(connection)
 
 
-def test_deleting_the_progress_of_the_chain_does_not_disable_its_checks(history: Engine) -> None:
+def test_audit_reports_a_deleted_hash_chain_progress_row(history: Engine) -> None:
     with history.connect() as connection:
         connection.execute(text("DELETE FROM chain_progress"))
         assert violations(connection) == ["the row of chain_progress was deleted"]
@@ -201,8 +201,11 @@ def test_each_trigger_logs_the_key_and_columns_that_the_audit_compares(history: 
     }
 
 
-def test_every_table_is_tested_here_or_listed_in_the_threat_model() -> None:
-    """A new table is added to `SAFEGUARDS`, gets a check of its own, or is documented as unseen."""
+def test_every_table_has_a_corruption_test_or_is_listed_in_the_audit_docs() -> None:
+    """
+    A new table must be added to `SAFEGUARDS` or `_MONEY_ROWS`, or be listed in
+    docs/operate/audit.md under "What the audit does not see".
+    """
     page = (Path(__file__).parents[4] / "docs/operate/audit.md").read_text(encoding="utf-8")
     section = page.partition("## What the audit does not see")[2].partition("\n## ")[0]
     # Each item is "- `table`, `table`: what covers them"; a name in the explanation does not count.

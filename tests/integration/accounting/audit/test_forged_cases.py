@@ -103,7 +103,7 @@ def books(database_url):
         harness.close()
 
 
-def test_honest_cases_pass_the_full_and_the_incremental_audit(books):
+def test_unaltered_card_cases_pass_the_audit_and_can_be_checked_incrementally(books):
     assert audit_findings(books.engine) == {}
     with books.engine.connect() as connection:
         assert prove_inbox(connection, newest=None).broken == ()
@@ -217,7 +217,7 @@ def forge(connection, statements):
 
 @pytest.mark.matrix(keep=8)
 @pytest.mark.parametrize("name", FORGERIES)
-def test_forged_notice_case_or_freeze_fails_the_audit(books, name):
+def test_forged_card_notice_or_card_case_or_freeze_fails_the_audit(books, name):
     statements, check, named = FORGERIES[name]
     with books.engine.connect() as connection:
         forge(connection, statements)
@@ -226,7 +226,7 @@ def test_forged_notice_case_or_freeze_fails_the_audit(books, name):
     assert all(example.endswith(named) for example in found), found
 
 
-def test_a_rejected_notice_cannot_be_stored(books):
+def test_audit_reports_a_rejected_card_notice_inserted_as_if_accepted(books):
     event = books.rejected
     row = {"id": event.envelope.id, "hash": event.content_hash, "at": event.data.occurred_at}
     row["key"] = key_id("notice", books.shop.id, event.content_hash.hex())

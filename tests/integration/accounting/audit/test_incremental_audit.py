@@ -41,7 +41,7 @@ def test_operator_login_has_the_privileges_for_an_incremental_audit(history: Eng
         assert read_in_full(connection, mark) == set()
 
 
-def test_without_new_data_open_items_are_still_checked_with_related_rows(history: Engine) -> None:
+def test_incremental_audit_without_new_data_checks_some_holds_but_not_all(history: Engine) -> None:
     with history.connect() as connection:
         mark = mark_of_now(connection, reads_again=timedelta())
         assert read_in_full(connection, mark) == set()
@@ -50,8 +50,11 @@ def test_without_new_data_open_items_are_still_checked_with_related_rows(history
     assert findings["holds_add_up"].checked in range(1, holds)
 
 
-def test_full_checks_read_no_table_that_grows_with_the_orders(history: Engine) -> None:
-    """With so few rows the planner prefers scans, so they are disabled: any that remains lacks an index."""
+def test_non_incremental_audit_checks_scan_no_table_that_grows_with_the_orders(history: Engine) -> None:
+    """
+    The planner prefers sequential scans on tables this small, so the test disables them. A full
+    scan that remains in a plan therefore means that an index is missing.
+    """
     read_through = re.compile(
         r"Scan (?:using (\w+) )?on (?:payments|holds|postings|events|inbox|bank_credits)\b.*$(?!\n.*Cond)",
         re.MULTILINE,
@@ -68,7 +71,7 @@ def test_full_checks_read_no_table_that_grows_with_the_orders(history: Engine) -
     assert [name for name, plan in plans.items() if set(read_through.findall(plan)) - partial] == []
 
 
-def test_incremental_audit_detects_an_open_order_reusing_an_old_key(history: Engine) -> None:
+def test_incremental_audit_detects_an_open_order_reusing_an_old_order_id(history: Engine) -> None:
     with history.connect() as connection:
         mark = mark_of_now(connection, reads_again=timedelta())
         connection.execute(text("ALTER TABLE payments DROP CONSTRAINT payments_shop_id_order_id_key"))

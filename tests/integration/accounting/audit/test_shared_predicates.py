@@ -42,7 +42,9 @@ def every_combination(*columns):
     ],
     ids=["credit", "debit", "transfer"],
 )
-def test_the_audit_selects_the_same_rows(engine, predicate, copy, rows, matching):
+def test_shared_sql_predicate_and_the_audits_copy_select_the_same_rows(
+    engine, predicate, copy, rows, matching
+):
     with engine.connect() as connection:
         found = connection.execute(text(f"SELECT {predicate('one')}, {copy} FROM ({rows}) AS one")).all()
     assert [ours for ours, _ in found] == [audited for _, audited in found]
@@ -61,7 +63,7 @@ def test_the_audit_selects_the_same_rows(engine, predicate, copy, rows, matching
         ("refunds", is_open_refund_sql, "refunds_open_idx"),
     ],
 )
-def test_a_partial_index_serves_the_predicate(engine, table, predicate, index):
+def test_each_shared_sql_predicate_can_use_its_partial_index(engine, table, predicate, index):
     with engine.begin() as connection:
         connection.execute(text("SET LOCAL enable_seqscan = off"))
         plan = connection.scalars(

@@ -180,7 +180,10 @@ def test_money_on_an_unregistered_account_is_not_a_shortfall(cli: Holdfast, harn
 def test_incremental_daily_reconciliation_equals_a_full_one(
     cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers payouts that are debited later, refunds, earlier entries, and transfers between own accounts."""
+    """
+    The days include payouts that the bank debits a day later, refunds, an entry from before its
+    account was registered, and transfers between two of the installation's accounts.
+    """
     monkeypatch.setattr(reconciliation, "COMMITTED_WITHIN", timedelta())
     bank = ScriptedBank(submit=[SETTLED] * 3)
     harness = make_harness(bank)
@@ -321,7 +324,7 @@ def a_record(
         (a_record(DayRecordKind.RECONCILIATION, DayOutcome.UNEXPLAINED, 0), set()),
     ],
 )
-def test_pause_condition_is_configurable(found: DayRecord, pausing: set[str]) -> None:
+def test_pause_policy_decides_which_daily_results_pause_payouts(found: DayRecord, pausing: set[str]) -> None:
     assert {policy.value for policy in PausePayoutsOn if must_pause(policy, found, [])} == pausing
     seen = a_record(found.kind, found.verdict, -9, paused=True)
     assert not any(must_pause(policy, found, [seen]) for policy in PausePayoutsOn)

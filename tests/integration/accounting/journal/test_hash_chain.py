@@ -136,8 +136,13 @@ def test_audit_reports_an_altered_chain_link(books: Engine, chained: list[UUID])
     assert audit_violations(books)["chain_links_follow_each_other"] == ("link 2",)
 
 
-def test_rewritten_chain_passes_the_audit_but_has_another_head(books: Engine, chained: list[UUID]) -> None:
-    """The database is consistent again; only a head that was exported earlier reveals the change."""
+def test_rewritten_hash_chain_passes_the_audit_but_its_head_changes(
+    books: Engine, chained: list[UUID]
+) -> None:
+    """
+    After the rewrite the database is consistent again. Only a chain head that was exported earlier
+    can reveal the edited posting.
+    """
     with books.connect() as connection:
         before = find_links(connection, [3])
     with books.begin() as connection:
@@ -151,7 +156,10 @@ def test_rewritten_chain_passes_the_audit_but_has_another_head(books: Engine, ch
 
 
 def test_posting_of_an_open_transaction_is_chained_after_its_commit(books: Engine) -> None:
-    """Its transaction id is lower than a committed one, so a sequence would have skipped it."""
+    """
+    The open transaction has a lower id than one that has already committed. If chaining moved past
+    the committed one, it would skip the open transaction's posting.
+    """
     with books.begin() as open_one:
         late = Posting(
             kind=PostingKind.HELD,
@@ -190,7 +198,10 @@ def test_concurrent_writers_extend_the_chain_once(books: Engine) -> None:
 def test_chaining_continues_after_a_restore_onto_lower_transaction_ids(
     books: Engine, chained: list[UUID]
 ) -> None:
-    """Such a restore leaves a progress value that this server will not reach for a long time."""
+    """
+    After a restore onto another server, the chain's saved position can be a transaction id that the
+    new server will not reach for a long time.
+    """
     with books.begin() as connection:
         connection.execute(text("UPDATE chain_progress SET chained_below = '9000000000'"))
     new = post(books, 2)
@@ -259,7 +270,7 @@ def test_records_that_predate_the_chain_are_added_to_it(books: Engine) -> None:
     assert audit_violations(books) == {}
 
 
-def test_a_links_hash_can_be_computed_without_our_code(books: Engine, chained: list[UUID]) -> None:
+def test_chain_link_hash_can_be_recomputed_with_plain_sha_256(books: Engine, chained: list[UUID]) -> None:
     with books.connect() as connection:
         links = connection.execute(
             text("SELECT *, extract(epoch FROM sealed_at) AS epoch FROM chain_links ORDER BY link_id")
@@ -303,7 +314,7 @@ def test_signature_fails_if_any_field_of_a_head_changes(change: dict[str, object
     assert not is_signed_by(changed, PUBLIC)
 
 
-def test_heads_are_exported_once_and_a_torn_line_is_rewritten(tmp_path: Path) -> None:
+def test_chain_heads_are_exported_once_and_a_partly_written_head_is_rewritten(tmp_path: Path) -> None:
     heads = [signed_head(1), signed_head(2), signed_head(3)]
     assert export_heads(tmp_path, lambda last: heads[:2] if last is None else []) == 2
     file = tmp_path / EXPORT_FILE
@@ -317,7 +328,7 @@ def test_heads_are_exported_once_and_a_torn_line_is_rewritten(tmp_path: Path) ->
     assert list(read_lines(file.read_text(encoding="utf-8").splitlines())) == heads
 
 
-def test_newest_link_is_the_head_to_sign(books: Engine, chained: list[UUID]) -> None:
+def test_newest_chain_link_is_selected_for_signing(books: Engine, chained: list[UUID]) -> None:
     with books.begin() as connection:
         head = find_unsigned_head(connection, older_than=timedelta(minutes=1))
         assert head is not None

@@ -68,7 +68,7 @@ def released(shop: str, amount: int, *, seller: str = "s-1") -> list[Posting]:
     ["UPDATE postings SET amount_minor = amount_minor + 1", "DELETE FROM postings", "TRUNCATE postings"],
 )
 def test_a_posted_row_can_not_be_changed_or_removed(engine: Engine, change: str) -> None:
-    """Even this connection, which is the owner's and a superuser's, is refused."""
+    """The test connects as the table's owner, who is also a superuser, and is still refused."""
     shop = fresh("shop")
     post(engine, *released(shop, 100))
     with pytest.raises(DBAPIError, match="rows are only ever inserted"), engine.begin() as connection:
@@ -254,7 +254,9 @@ def test_second_rollup_adds_no_posting_again(engine: Engine) -> None:
     assert roll_up(engine) == 0
 
 
-def test_posting_committed_after_a_later_ones_rollup_is_not_lost(engine: Engine) -> None:
+def test_posting_that_commits_after_a_newer_posting_and_a_rollup_still_counts_in_balances(
+    engine: Engine,
+) -> None:
     """Transaction ids are not in commit order, so the rollup must stop below every open transaction."""
     shop = fresh("shop")
     with engine.begin() as slow:
@@ -277,7 +279,7 @@ def test_concurrent_rollups_count_each_posting_once(engine: Engine) -> None:
 
 
 def test_balances_stay_consistent_during_concurrent_rollups_and_writes(engine: Engine) -> None:
-    """Money moves only between held and available here, so their sum must never differ."""
+    """The writers only move money from held to available, so every read must show the same total."""
     shop = fresh("shop")
     causes = [new_id() for _ in range(60)]
     post(engine, *[a_posting(PostingKind.HELD, shop, 10, cause=cause) for cause in causes])
@@ -317,7 +319,7 @@ def test_balances_can_be_read_for_one_seller(engine: Engine) -> None:
 
 
 def test_rollup_reads_only_postings_since_the_last_rollup(engine: Engine) -> None:
-    """It runs every few seconds beside the orders; a scan of the growing ledger would slow them."""
+    """The rollup runs every few seconds, so a scan of the growing ledger would slow order processing."""
     shop = fresh("shop")
     post(engine, *[posting for _ in range(3_000) for posting in released(shop, 1)])
     roll_up(engine)

@@ -37,7 +37,7 @@ def old_database(databases):
     databases.drop(name)
 
 
-def test_safeguard_log_baselines_existing_rows_and_tolerates_older_relays(old_database):
+def test_safeguard_log_reports_no_false_changes_during_an_upgrade_but_detects_a_deletion(old_database):
     url, engine = old_database
     execute(
         engine,
@@ -73,7 +73,7 @@ def test_safeguard_log_baselines_existing_rows_and_tolerates_older_relays(old_da
     assert reported(engine) == ["shops/deleted: deleted"]
 
 
-def test_column_added_after_the_last_log_entry_must_have_its_default(engine):
+def test_audit_reports_a_non_default_value_in_a_column_newer_than_the_rows_log_entry(engine):
     with engine.connect() as connection:
         for statement in (
             _A_SHOP.format("old"),
@@ -97,7 +97,7 @@ def team(database_url, monkeypatch, capsys):
     team.dismiss()
 
 
-def test_a_change_by_the_owner_stays_reported_until_two_operators_accept_it(database_url, engine, team):
+def test_audit_reports_a_database_owners_change_until_two_operators_accept_it(database_url, engine, team):
     owner = team.owner()
     assert owner("migrate").exit_code == 0
     ada, ben, eve = map(team.login, ("ada", "ben", "eve"))

@@ -125,7 +125,7 @@ def test_heads_beyond_one_page_are_exported_listed_and_verified(harness, holdfas
 
 
 @pytest.mark.usefixtures("_new_chain_afterwards")
-def test_long_export_is_checked_incrementally_until_old_damage_is_found(harness, tmp_path) -> None:
+def test_relay_checks_a_long_chain_export_in_portions_and_reports_old_damage(harness, tmp_path) -> None:
     sign_many_links(harness, 1)
     relay = a_relay(harness, tmp_path)
     file = tmp_path / EXPORT_FILE

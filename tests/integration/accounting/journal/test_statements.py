@@ -41,7 +41,9 @@ def _key(account: dict[str, Any]) -> tuple[str, str, str]:
     return (account["seller"] or "", account["account"], account["currency"])
 
 
-def test_opening_plus_movements_is_the_closing_of_every_account(cli: Holdfast, harness: Harness) -> None:
+def test_opening_balance_plus_movements_equals_closing_balance_for_every_account(
+    cli: Holdfast, harness: Harness
+) -> None:
     shop, seller = _some_history(harness)
     for accounts in (
         _statement(cli, shop, START, END),

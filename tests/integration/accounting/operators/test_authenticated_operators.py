@@ -105,7 +105,7 @@ def test_one_operator_is_enough_up_to_a_daily_limit_per_seller(
     )
 
 
-def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: Staff) -> None:
+def test_concurrent_or_stale_lowering_of_an_approval_limit_cannot_raise_it(staff: Staff) -> None:
     lower = "SELECT lower_bound('claims', %s, %s, %s, '')"
 
     def bound(currency: str) -> int:
@@ -137,7 +137,7 @@ def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: Staff) ->
     assert bound("USD") == 0
 
 
-def test_reshaped_request_does_not_bypass_dual_control(back_office: Staff) -> None:
+def test_request_with_unusual_value_types_does_not_bypass_dual_control(back_office: Staff) -> None:
     """An operator's login can submit a request directly, without the command line's validation."""
     assert back_office.ada("operator", "production", "on", "--why", "x").exit_code == 0
     give = "SELECT give_instruction(%s, %s, NULL, 'x', false)"
@@ -194,7 +194,9 @@ def test_separate_commands_by_two_operators_also_form_a_proposal(
 
 
 @pytest.mark.parametrize("by_proposal", [False, True])
-def test_amount_only_rejection_needs_both_operators_to_choose_it(back_office, harness, by_proposal):
+def test_withdrawal_rejection_with_amount_only_needs_both_operators_to_choose_that_option(
+    back_office, harness, by_proposal
+):
     shop = harness.a_shop()
     seller = harness.a_seller(platform := harness.platform(shop), available=10_000)
     back_office.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
@@ -280,10 +282,10 @@ def test_operator_login_cannot_write_any_table_directly(back_office: Staff) -> N
             connection.execute("SELECT record_stop('ben', 'claim_added', 'x', 'y', '{}')")
 
 
-def test_approval_is_serialized_with_approval_expiry_and_operator_removal(
+def test_approval_is_refused_after_a_concurrent_approval_expiry_or_operator_removal(
     back_office: Staff, harness: Harness
 ) -> None:
-    """The second transaction waits for the first, and is then refused."""
+    """The approval waits for the competing transaction to commit, and then sees its result."""
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=900_000)
     eve = back_office.team.login("eve")

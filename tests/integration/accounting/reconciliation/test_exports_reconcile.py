@@ -91,7 +91,7 @@ def test_exports_in_any_order_leave_no_day_missing_and_reconcile(account, ranges
     assert found["ledger"] == 100 * balance_at(HISTORY, december(last))
 
 
-def test_a_skipped_week_says_which_days_to_export(account):
+def test_reconciliation_names_the_days_to_export_when_a_week_of_statements_is_missing(account):
     account.add((7, 11), (21, 23))
     assert "no statement: export 2020-12-14 to 2020-12-18" in account.reconcile(16).out
     assert "previous closing balance: export 2020-12-14 to 2020-12-18" in account.reconcile(23).out
@@ -100,7 +100,7 @@ def test_a_skipped_week_says_which_days_to_export(account):
     assert account.reconcile(23).exit_code == 0
 
 
-def test_a_skipped_first_week_counts_from_the_opening_balance(account):
+def test_reconciliation_reports_days_missing_between_opening_balance_and_first_statement(account):
     account.add((14, 18))
     assert "no statement: export 2020-12-07 to 2020-12-11" in account.reconcile(9).out
     assert "previous closing balance: export 2020-12-07 to 2020-12-11" in account.reconcile(18).out

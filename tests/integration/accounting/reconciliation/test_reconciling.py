@@ -125,7 +125,10 @@ def test_unexplained_difference_fails_reconciliation(cli: Holdfast, account: str
 
 
 def test_business_day_without_a_statement_fails_reconciliation(cli: Holdfast, harness: Harness) -> None:
-    """From Friday over a weekend to Tuesday: Monday is missing, and every business day since."""
+    """
+    Statements exist for Friday and Tuesday. The weekend needs none, but Monday is reported as
+    missing.
+    """
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     account = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "clients")
@@ -201,7 +204,10 @@ def test_credit_from_before_an_accounts_registration_counts_as_in_transit(
 def test_order_reconciles_from_credit_to_payout_at_a_third_party_bank(
     cli: Holdfast, make_harness: Callable[[Bank], Harness], engine: Engine, tmp_path: Path
 ) -> None:
-    """As in a private installation, the first statement registers its account, including earlier entries."""
+    """
+    No operator registers the bank account. As in a private installation, the first statement
+    registers it, and the entries that arrived before the registration count too.
+    """
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, MockBank.ACCOUNT))
     profile = read_profile(tmp_path / "bank.toml")
     connector = Connector(engine, profile)

@@ -80,7 +80,7 @@ def _file_findings(harness, folder):
         return check_files(connection, ArchiveFolder(folder, list_files(folder))).examples
 
 
-def test_interrupted_runs_and_bad_files_lose_nothing(harness, run, folder):
+def test_retention_deletes_no_unarchived_rows_despite_crashes_and_damaged_archive_files(harness, run, folder):
     shop = harness.a_shop()
     harness.released_order(shop)
     harness.released_order(shop)
@@ -192,7 +192,7 @@ def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
     assert _released(harness, unread) == 0
 
 
-def test_audit_allows_deleted_ids_in_a_retained_batch_but_not_forgeries(harness, run):
+def test_audit_accepts_a_batch_partly_deleted_by_retention_but_detects_a_forged_event_id(harness, run):
     shop = harness.a_shop()
     order = order_data()
     first = order_paid(shop, order)

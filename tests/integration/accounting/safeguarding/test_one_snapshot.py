@@ -12,7 +12,7 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.shops import HandlerShop
 
 
-def test_unpaid_orders_that_arrive_during_the_check_hide_no_client_money(engine):
+def test_unpaid_orders_arriving_mid_calculation_do_not_change_the_safeguarding_requirement(engine):
     with closing(Harness(engine)) as harness, engine.connect() as connection:
         shop = HandlerShop(harness)
         unpaid = []
@@ -22,7 +22,7 @@ def test_unpaid_orders_that_arrive_during_the_check_hide_no_client_money(engine)
         assert len(unpaid) > 2
 
 
-def test_requirement_is_refused_in_a_transaction_without_a_snapshot(engine):
+def test_reading_the_safeguarding_requirement_fails_in_a_transaction_without_a_snapshot(engine):
     with engine.connect() as connection:
         connection.execute(text("SELECT count(*) FROM postings"))
         with pytest.raises(DBAPIError, match="ISOLATION LEVEL"):

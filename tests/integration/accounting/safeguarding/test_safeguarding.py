@@ -25,10 +25,13 @@ from workers.payment.orders import handlers as orders
 from workers.payment.statement_entries import handlers as statement_entries
 
 
-def test_requirement_over_all_money_states_equals_the_bank_balance(
+def test_safeguarding_requirement_equals_the_bank_balance_with_money_in_every_state(
     cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
-    """It falls short after a release without a credit and an unexplained debit."""
+    """
+    The test then causes a shortfall, by releasing an order that has no bank credit and by an
+    unexplained debit, and covers it with the operator's money.
+    """
     harness = make_harness(ScriptedBank(submit=[SETTLED, PENDING]))
     account = an_account(cli, harness, "CNY")
     assert cli("bank", "account", "payouts", "sim", account).exit_code == 0
@@ -109,7 +112,10 @@ def _cause_and_cover_a_shortfall(holdfast: Holdfast, harness: Harness, account: 
 
 
 def test_safeguarding_counts_entries_on_their_bank_booking_day(cli: Holdfast, harness: Harness) -> None:
-    """Entries are reported the next morning. Those since the last statement count as they were reported."""
+    """
+    The bank reports entries the morning after it books them. Entries since the last statement count
+    too, although no statement includes them yet.
+    """
     account = an_account(cli, harness, "EUR")
     shop = harness.a_shop()
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{yesterday()}T12:00:00Z"}
@@ -133,7 +139,9 @@ def test_safeguarding_counts_entries_on_their_bank_booking_day(cli: Holdfast, ha
     assert found["ok"] is True
 
 
-def test_wrongly_matched_credit_counts_once_in_the_requirement(cli: Holdfast, harness: Harness) -> None:
+def test_wrongly_matched_credit_counts_once_in_the_safeguarding_requirement(
+    cli: Holdfast, harness: Harness
+) -> None:
     """The match is undone, the credit is assigned to another order, and the bank reverses a part of it."""
     account = an_account(cli, harness, "USD")
     shop = harness.a_shop()
@@ -161,8 +169,8 @@ def test_wrongly_matched_credit_counts_once_in_the_requirement(cli: Holdfast, ha
     assert found() == ({"held": 300}, 0)
 
 
-def test_cash_without_a_bank_account_fails_safeguarding(cli: Holdfast, harness: Harness) -> None:
-    """The sums agree, but the account that holds the money is unknown."""
+def test_cash_not_assigned_to_a_bank_account_fails_safeguarding(cli: Holdfast, harness: Harness) -> None:
+    """The check fails although the totals agree, because the credit names no bank account."""
     account = an_account(cli, harness, "GBP", "--opening", "500", "--as-of", str(yesterday()))
     order = order_data(splits={"s-1": 500}, currency="GBP")
     harness.send_orders(order_paid(harness.a_shop(), order))

@@ -16,8 +16,8 @@ from workers.query.finance.books import report_journal
 __all__ = ["history"]
 
 
-def test_requirement_differs_from_cash_only_by_known_components(history: Engine) -> None:
-    """They are the operator's own money, unexplained debits, and the shops' deficits."""
+def test_safeguarding_requirement_differs_from_cash_only_by_known_components(history: Engine) -> None:
+    """The known components are the operator's own money, unexplained debits, and the shops' deficits."""
     with history.connect() as connection:
         found = read_requirement(connection, "CNY", datetime.now(UTC).date())
         balances = {
@@ -44,10 +44,13 @@ def test_requirement_differs_from_cash_only_by_known_components(history: Engine)
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_the_requirement_equals_the_sum_of_all_postings_wherever_a_day_ends(
+def test_safeguarding_requirement_equals_a_full_recalculation_wherever_a_day_ends(
     history: Engine, seed: int
 ) -> None:
-    """Postings and lines are scattered over days, so that a day ends between any two steps of an order."""
+    """
+    Postings and statement entries are spread over several days at random, so that a day can end
+    between any two steps of an order.
+    """
     ids = {"postings": "posting_id", "bank_credits": "credit_id", "bank_debits": "debit_id"}
     with history.connect() as connection:
         require_snapshot(connection)
@@ -64,8 +67,11 @@ def test_the_requirement_equals_the_sum_of_all_postings_wherever_a_day_ends(
         assert_equal_on_each_day(connection, range(9, 10))
 
 
-def test_a_changed_rollup_does_not_change_the_requirement(history: Engine) -> None:
-    """The relay's login may write the rollup; it must not be able to hide a shortfall that way."""
+def test_deleting_the_balance_rollup_does_not_change_the_safeguarding_requirement(history: Engine) -> None:
+    """
+    The relay's database login may write the rollup tables. If the requirement were read from them,
+    that login could hide a shortfall.
+    """
     today = datetime.now(UTC).date()
     with history.connect() as connection:
         require_snapshot(connection)

@@ -114,7 +114,7 @@ def test_added_statement_that_does_not_add_up_gives_a_warning(add):
 
 
 @pytest.mark.parametrize("offset", ["charges", "a debit"])
-def test_small_entry_that_hides_a_large_credit_gives_a_warning(bank, add, offset):
+def test_small_batch_entry_that_nets_a_large_credit_against_deductions_gives_a_warning(bank, add, offset):
     if offset == "charges":
         parts = [("ACME-100001", "1000.00"), ("ACME-100002", "1.00")]
         entry = iso.Entry("1.00", batch="B", parts=parts, charges="500.00")
@@ -251,7 +251,7 @@ def test_zip_of_exactly_10_mib_is_booked(bank, add):
     [("camt.053", as_report(STATEMENT)), ("camt.053", MT940), ("mt940", STATEMENT), ("camt.052", STATEMENT)],
     ids=["camt.052", "MT940", "camt.053 for MT940", "camt.053 for camt.052"],
 )
-def test_file_in_another_format_than_book_by_is_refused_until_reconfigured(bank, add, book_by, content):
+def test_file_is_refused_until_the_book_by_setting_names_its_format(bank, add, book_by, content):
     bank.configure(f'book_by = "{book_by}"')
     with pytest.raises(CommandFailed, match="would book nothing, because `book_by`") as refusal:
         add(content)
@@ -261,7 +261,7 @@ def test_file_in_another_format_than_book_by_is_refused_until_reconfigured(bank,
     assert bank.amounts() == [20_000]
 
 
-def test_notification_that_itemises_a_statements_batch_is_booked_with_it(bank, add):
+def test_batch_is_booked_as_its_parts_when_uploaded_with_an_itemising_notification(bank, add):
     batch = iso.Entry("30.00", batch="B", servicer_reference="B-7")
     itemised = replace(batch, parts=[("ACME-100001", "10.00"), ("ACME-100002", "20.00")])
     add(zipped({"c54.xml": iso.notification([itemised]), "c53.xml": iso.statement([batch], "0.00", "30.00")}))
@@ -371,8 +371,11 @@ def test_rejection_after_a_booked_debit_is_previewed_but_fails_no_payment(bank, 
     assert shown == ["settles"] * 3 + ["fails"] * 3
 
 
-def test_rejection_after_a_debit_applies_if_that_statement_is_refused(bank, add):
-    """The preview cannot rely on the statement being accepted, so it shows both `settles` and `fails`."""
+def test_rejection_uploaded_with_a_debit_fails_the_payment_if_the_statement_is_refused(bank, add):
+    """
+    The preview cannot know whether the statement will be accepted, so it shows both possible
+    changes to the payment: `settles` and `fails`.
+    """
     file = written(bank, "w-1")
     bank.receive("first.xml", STATEMENT)
     revised = statement_of(debit("10.00", end_to_end_id="w-1"))
@@ -384,7 +387,7 @@ def test_rejection_after_a_debit_applies_if_that_statement_is_refused(bank, add)
     assert shown == ["settles", "fails"]
 
 
-def test_disabling_by_hand_refuses_new_files_but_reads_approved_ones(bank, add):
+def test_disabling_manual_banking_refuses_new_files_but_still_books_approved_ones(bank, add):
     add(STATEMENT)
     bank.by_hand = False
     bank.configure()
@@ -417,7 +420,7 @@ def test_file_approved_before_a_profile_or_key_change_needs_adding_again(bank, a
     assert bank.query("SELECT state FROM connector.received_files") == ["read"]
 
 
-def test_file_that_the_reader_refuses_is_not_delivered_again(bank, add):
+def test_added_file_that_the_connector_refuses_is_removed_from_the_waiting_files(bank, add):
     bank.receive("first.xml", iso.statement([CREDIT, replace(CREDIT, servicer_reference="B-2")], "0", "400"))
     add(STATEMENT)
     bank.read_added()

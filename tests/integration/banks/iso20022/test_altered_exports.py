@@ -137,7 +137,7 @@ def test_statements_of_one_day_are_booked_in_any_order(bank, add):
         assert sorted(bank.amounts()) == [10_000, 10_000, 20_000, 20_000, 20_000]
 
 
-def test_pages_of_a_longer_export_add_its_new_entry(bank, add):
+def test_paged_export_that_overlaps_a_booked_statement_books_only_its_new_entry(bank, add):
     add(iso.statement([LARGE, SMALL], "0", "300"))
     add(iso.statement([LARGE], "0", "200", sequence=2, pages=NOT_THE_LAST_PAGE))
     later = replace(SMALL, servicer_reference="B-3", day=december(21))

@@ -60,7 +60,7 @@ def test_payment_is_sent_once_and_an_entry_is_published_once(
 
 @settings(max_examples=12)
 @given(order=st.lists(st.integers(0, 5), min_size=1, max_size=10), cut=st.integers(1, 400))
-def test_any_order_of_files_gives_the_same_books(
+def test_statement_files_in_any_order_repeated_or_truncated_publish_each_entry_once(
     engine: Engine, tmp_path_factory: pytest.TempPathFactory, order: list[int], cut: int
 ) -> None:
     folder = tmp_path_factory.mktemp("files")
@@ -93,7 +93,9 @@ def fetched(side: SftpSide, incoming: Path, count: int) -> list[str]:
     return sorted(path.name for path in incoming.iterdir())
 
 
-def test_files_come_from_the_banks_server_and_go_to_no_other(server: Server, tmp_path: Path) -> None:
+def test_sftp_downloads_files_and_refuses_a_server_with_the_wrong_host_key(
+    server: Server, tmp_path: Path
+) -> None:
     side = SftpSide(server.terms(server.key))
     there = server.folder / "in"
     (there / "statement.xml").write_bytes(b"entries")

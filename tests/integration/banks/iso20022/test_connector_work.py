@@ -58,7 +58,7 @@ def work_of(connector):
             event.remove(connector.engine, *listener)
 
 
-def test_rounds_and_new_statements_cost_the_same_with_ten_times_the_history(bank):
+def test_connector_database_work_does_not_grow_with_ten_times_the_history(bank):
     bank.pay("at-the-bank")
     work = []
     for count in (400, 3_600):
@@ -108,7 +108,7 @@ def test_retention_work_does_not_grow_with_history(bank):
     assert work[1].total() < 1.5 * work[0].total(), work
 
 
-def test_a_later_retention_pass_erases_what_was_too_young(bank):
+def test_later_retention_pass_erases_payer_data_that_was_too_recent_for_the_first(bank):
     bank.keep_for_30_days("other")
     add_old_bank_files(bank.engine, bank.profile, bank.vault, 2_100)
     for path in bank.profile.folders.done.iterdir():
@@ -137,7 +137,9 @@ def test_archive_is_fully_checked_before_a_payment_file_is_written(connector):
 
 
 @pytest.mark.parametrize("is_snapshot", [False, True])
-def test_an_idle_round_notices_a_restore_and_a_missing_file(connector, is_snapshot):
+def test_idle_connector_rebuilds_a_restored_journal_and_detects_a_missing_archive_file(
+    connector, is_snapshot
+):
     connector.run_round()
     connector.pay("w-1")
     connector.receive("day.xml", iso.statement([iso.Entry("5.00")], closing="5.00"))
@@ -165,7 +167,7 @@ def test_an_idle_round_notices_a_restore_and_a_missing_file(connector, is_snapsh
         connector.run_round()
 
 
-def test_a_downloaded_file_that_the_bank_keeps_costs_no_request(connector, server):
+def test_downloaded_file_left_on_the_banks_server_is_not_requested_again_until_it_changes(connector, server):
     incoming = connector.profile.folders.incoming
     side = SftpSide(server.terms(server.key).model_copy(update={"every_seconds": 0}))
     server.forbidden = {"remove"}

@@ -54,7 +54,7 @@ def test_overlapping_downloads_book_each_entry_once(bank, periods):
     assert bank.emitted() == lines, "after a restore"
 
 
-def test_an_opening_balance_with_the_day_of_the_download_hides_no_overlap(bank):
+def test_overlapping_entries_are_booked_once_if_opening_balances_carry_the_download_date(bank):
     bank.send(download(1, 10, opening_day=10), download(1, 18, opening_day=18))
     assert amounts(bank) == ALL
 
@@ -72,8 +72,11 @@ def test_days_that_were_booked_from_mt940_are_not_booked_again(bank):
     assert amounts(bank) == [1100]
 
 
-def test_files_read_by_release_0_7_keep_their_lines_after_restore(bank):
-    """Holdfast has the repeated lines too, and operators may have decided about them."""
+def test_files_read_by_version_0_7_publish_the_same_entries_after_a_restore(bank):
+    """
+    Version 0.7 published the overlapping entries twice. Those duplicates must keep their ids,
+    because Holdfast has stored them and operators may have acted on them.
+    """
     with unfinalized(bank.engine, "0125"):
         bank.send(download(1, 10), download(1, 18))
     before = bank.emitted(), bank.closed()
@@ -85,7 +88,7 @@ def test_files_read_by_release_0_7_keep_their_lines_after_restore(bank):
 
 
 @pytest.mark.parametrize(("old", "new"), [((1, 10), (4, 18)), ((1, 18), (1, 4))], ids=str)
-def test_a_new_download_is_compared_with_those_that_release_0_7_read(bank, old, new):
+def test_download_overlapping_one_read_by_version_0_7_books_each_entry_once(bank, old, new):
     with unfinalized(bank.engine, "0125"):
         bank.send(download(*old))
     bank.send(download(*new))

@@ -22,7 +22,7 @@ from tests.workflow_support.harness import unfinalized
 
 @pytest.mark.parametrize("form", FORMATS)
 @pytest.mark.parametrize("case", RANGES)
-def test_exports_in_any_order_book_each_entry_once_and_leave_no_break(bank, form, case):
+def test_exports_in_any_order_book_each_entry_once_and_leave_no_statement_gap(bank, form, case):
     for ranges in sorted({*permutations(RANGES[case])}):
         start_again(bank, form)
         send(bank, form, ranges)
@@ -32,7 +32,7 @@ def test_exports_in_any_order_book_each_entry_once_and_leave_no_break(bank, form
 @pytest.mark.matrix(keep=6)
 @pytest.mark.parametrize("form", FORMATS)
 @pytest.mark.parametrize("seed", range(40))
-def test_random_exports_and_then_the_whole_period_leave_no_break(bank, form, seed):
+def test_random_exports_plus_one_of_the_whole_period_leave_no_statement_gap(bank, form, seed):
     chance = random.Random(seed)  # noqa: S311
     days = sorted(chance.choices(range(7, 24), k=10))
     history = [Booking(december(day), chance.choice([25, 25, 40, -25, -7])) for day in days]
@@ -54,8 +54,11 @@ def test_partial_days_export_is_completed_by_a_later_export(bank, form):
     assert breaks(bank) == []
 
 
-def test_a_repeat_with_a_later_value_date_leaves_no_break(bank):
-    """Without booking dates, MT940 shows an entry of the 10th on its value date, the 14th."""
+def test_closing_balances_stay_continuous_when_a_repeated_entry_has_a_later_value_date(bank):
+    """
+    The MT940 entry has no booking date, so although it was booked on the 10th, both exports show it
+    on its value date, the 14th.
+    """
     start_again(bank, "mt940")
     for first, last in [(7, 11), (7, 17)]:
         content = export(HISTORY, december(first), december(last), "mt940")
@@ -71,13 +74,13 @@ def test_exports_without_a_period_fill_a_skipped_week(bank, ranges):
     assert "gap" not in bank.breaks()
 
 
-def test_export_without_a_period_covers_empty_days_after_repeated_entries(bank):
+def test_export_without_a_period_fills_a_gap_of_empty_days_after_its_repeated_entries(bank):
     for first, last in [(7, 7), (10, 10), (7, 9)]:
         bank.send(export(HISTORY, december(first), december(last), "camt.053").replace(b"FrToDt", b"Othr"))
     assert breaks(bank) == []
 
 
-def test_a_revision_that_drops_an_entry_is_refused_although_it_begins_later(bank):
+def test_overlapping_export_that_omits_a_booked_entry_is_refused_even_if_it_starts_later(bank):
     send(bank, "camt.053", [(14, 17)], with_bank_ids(HISTORY))
     send(bank, "camt.053", [(15, 17)], with_bank_ids(HISTORY[:5]))
     [reason] = bank.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")
@@ -85,7 +88,7 @@ def test_a_revision_that_drops_an_entry_is_refused_although_it_begins_later(bank
 
 
 @pytest.mark.parametrize("form", FORMATS)
-def test_a_skipped_week_names_the_days_to_export(bank, form):
+def test_statement_gap_of_a_week_is_reported_with_the_days_to_export(bank, form):
     start_again(bank, form)
     send(bank, form, [(7, 11), (21, 23)])
     assert len(breaks(bank)) == 5 + 1
@@ -114,7 +117,7 @@ def test_exports_give_the_same_events_after_a_restore(bank, form, case):
 
 
 @pytest.mark.parametrize("form", FORMATS)
-def test_exports_of_release_0_11_keep_their_statements_after_a_restore(bank, form):
+def test_exports_read_by_version_0_11_publish_the_same_events_after_a_restore(bank, form):
     start_again(bank, form)
     with unfinalized(bank.engine, "0148"):
         send(bank, form, [(7, 7), (7, 9), (10, 10), (10, 15)])

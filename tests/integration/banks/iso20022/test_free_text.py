@@ -46,7 +46,7 @@ def test_a_returns_reason_keeps_only_its_code(bank):
     assert "fern" not in journal(bank).lower()
 
 
-def test_retention_removes_the_text_that_earlier_releases_stored(connector):
+def test_retention_removes_the_banks_free_text_that_earlier_versions_stored(connector):
     old = written(connector, "w-1")
     new = written(connector, "w-2")
     connector.receive("1.xml", iso.status_report(old, "RJCT", reason="AC04"))

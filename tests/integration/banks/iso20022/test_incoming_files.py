@@ -43,7 +43,7 @@ def files(connector, state):
     ],
     ids=["Latin-1", "line break", "longest"],
 )
-def test_a_file_is_read_or_refused_under_any_name(connector, name, stored):
+def test_file_with_a_non_utf_8_multiline_or_very_long_name_is_processed_normally(connector, name, stored):
     connector.receive(os.fsdecode(name), statement(1))
     assert amounts(connector) == [100]
     assert files(connector, "read") == [stored]
@@ -104,7 +104,7 @@ def test_a_file_past_the_size_limit_is_refused_unread(connector):
 
 
 @pytest.mark.parametrize("pack", [bytes, zipped], ids=["plain", "zipped"])
-def test_a_file_in_an_unusable_encoding_is_refused_alone(connector, pack):
+def test_file_in_an_unusable_encoding_is_refused_without_blocking_the_next_file(connector, pack):
     connector.receive("0.xml", pack(b'<?xml version="1.0" encoding="idna"?><Document/>'))
     connector.receive("1.xml", statement(1))
     [reason] = connector.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")

@@ -75,7 +75,10 @@ def test_missing_archived_files_block_writing_until_operators_decide(connector: 
 def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     connector: Connector, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, place: str
 ) -> None:
-    """A connector that was presumed dead resumes, at each failpoint, after another has started."""
+    """
+    The first connector stalls at a failpoint and is presumed dead. It resumes after a second
+    connector has started on a copy of its archive folder.
+    """
     copied = connector.profile.folders.model_copy(update={"kept": tmp_path / "copied"})
     shutil.copytree(connector.profile.folders.kept, copied.kept)
 
@@ -101,8 +104,13 @@ def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     assert connector.paid() == ["w-1"]
 
 
-def test_file_committed_after_its_process_died_is_sent_by_the_next(connector: Connector) -> None:
-    """Its COMMIT waits for a standby while the next process starts, and completes during that one's pass."""
+def test_payment_file_committed_after_its_connector_died_is_sent_by_the_next_connector(
+    connector: Connector,
+) -> None:
+    """
+    The dead connector's COMMIT is delayed, as if waiting for a standby. It completes while the next
+    connector is already trying to write payment files.
+    """
     connector.pay("w-1")
     with ThreadPoolExecutor(1) as pool:
         with connector.engine.begin() as dying:
@@ -119,7 +127,7 @@ def test_file_committed_after_its_process_died_is_sent_by_the_next(connector: Co
     assert connector.paid() == ["w-1"]
 
 
-def test_database_admits_one_connector_and_one_bank(connector: Connector) -> None:
+def test_database_refuses_a_second_connector_and_a_connector_for_another_bank(connector: Connector) -> None:
     connector.execute("DELETE FROM connector.journal")
     first = ConnectorLock(connector.engine, "haus")
     other = ConnectorLock(connector.engine, "other")
@@ -139,7 +147,10 @@ def test_database_admits_one_connector_and_one_bank(connector: Connector) -> Non
 def test_database_ends_a_silent_connectors_lock_session(
     connector: Connector, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A machine that loses power does not close its session. The replacement session has the same timeout."""
+    """
+    A machine that loses power never closes its session, so the lock needs a timeout. The test takes
+    the lock twice to check that a reopened session has the timeout too.
+    """
     connector.execute("DELETE FROM connector.journal")
     monkeypatch.setattr(lock, "_SILENT_AT_MOST", "1s")
     holders = f"""
@@ -266,7 +277,10 @@ def test_in_notification_mode_a_statement_only_closes_the_day(connector: Connect
 
 
 def test_refund_to_a_non_iban_account_needs_the_payers_bank_code(connector: Connector) -> None:
-    """The same number at our own bank is another person's account."""
+    """
+    Without the payer's bank code, the refund would go to the same account number at our own bank,
+    which belongs to someone else.
+    """
     terms = connector.profile.payments.model_copy(update={"plain_accounts": True})
     connector.profile = connector.profile.model_copy(update={"payments": terms})
     connector.kept.close()
@@ -288,7 +302,7 @@ def test_refund_to_a_non_iban_account_needs_the_payers_bank_code(connector: Conn
     assert [payment.payee_account for payment in read_payment_file(file).payments] == ["12345678"]
 
 
-def test_credit_reversed_in_the_same_statement_is_identified(connector: Connector) -> None:
+def test_reversal_names_the_credit_that_it_reverses_in_the_same_statement(connector: Connector) -> None:
     entries = [
         iso.Entry("10.00", end_to_end_id="e-1", text=["ACME-1"]),
         iso.Entry("10.00", "DBIT", "e-1", text=["RETURN"], return_reason="AM05", payee=""),

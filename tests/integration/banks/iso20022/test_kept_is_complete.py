@@ -138,7 +138,7 @@ def test_archive_counts_as_complete_only_if_connector_ran_through_data_loss(site
         site.connector.book.find(A)
 
 
-def test_no_upload_starts_before_the_time_of_the_last_stamp(site):
+def test_uploads_after_a_restart_wait_until_the_time_in_the_last_liveness_stamp(site):
     site.completeness.stamp(is_last=True)
     stamped = datetime.fromisoformat((site.kept / ".local" / "stamp").read_text().split()[0])
     assert site.start()
@@ -146,8 +146,11 @@ def test_no_upload_starts_before_the_time_of_the_last_stamp(site):
     assert datetime.now(UTC) > stamped - timedelta(seconds=0.1)
 
 
-def test_restored_archive_does_not_become_trusted_by_running(site):
-    """Neither before a relay has checked the database, nor for a second loss during the recovery."""
+def test_restored_archive_stays_untrusted_while_the_connector_runs_on_it(site):
+    """
+    The archive is untrusted before a relay has checked the database for data loss, and stays
+    untrusted when a second loss occurs during the recovery.
+    """
     backup = site.back_up()
     written(site.connector, A)
     site.connector.forget_everything()
@@ -185,7 +188,7 @@ def test_confirmed_bank_list_does_not_cover_a_later_data_loss(site):
 
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("place", ["before", "decided", "kept", "noted", "started", "uploaded", "submitted"])
-def test_bank_list_completes_an_archive_backup_from_any_upload_stage(site, place):
+def test_banks_list_of_received_files_prevents_paying_twice_after_an_archive_restore(site, place):
     connector = site.connector
     connector.pay(A)
     assert place == "before" or die(connector, f"payments: {place}")
@@ -218,7 +221,7 @@ def test_bank_list_completes_an_archive_backup_from_any_upload_stage(site, place
     assert connector.state(A) == ("settled", None)
 
 
-def test_a_file_that_was_replaced_in_the_lost_period_is_not_sent(site):
+def test_payment_file_replaced_during_the_period_lost_in_a_restore_is_not_sent(site):
     connector = site.connector
     connector.pay(A)
     assert die(connector, "payments: noted")
@@ -346,10 +349,10 @@ def test_copy_equals_the_archive_and_a_restart_copies_no_old_files(site, monkeyp
         assert first not in log.read_text()
 
 
-def test_archive_backup_is_not_trusted_despite_a_recent_stamp(site, monkeypatch):
+def test_archive_backup_is_not_trusted_despite_a_recent_liveness_stamp(site, monkeypatch):
     """
-    The stamp is later than the last checkpoint if the relays were down, or if the backup read it long after
-    listing the files.
+    A backup's stamp can be later than the database's last checkpoint although files are missing:
+    the relays may have been down, or the backup may have read the stamp long after listing files.
     """
     monkeypatch.setattr(completeness, "_WRITE_SECONDS", 0)
     backup = site.back_up()
@@ -367,7 +370,7 @@ def give_up_missing_files(site):
 
 
 @pytest.mark.parametrize("then", ["survives", "restarts", "restores the copy"])
-def test_archive_with_abandoned_missing_files_is_untrusted_for_earlier_losses(site, then):
+def test_archive_whose_missing_files_were_given_up_is_not_trusted_for_an_earlier_data_loss(site, then):
     backup = site.back_up()
     file = written(site.connector, A)
     site.restore(backup)
@@ -394,7 +397,7 @@ def test_archive_copy_that_lacks_a_journalled_file_is_not_trusted(site):
     assert not site.start()
 
 
-def test_rolled_back_archive_copy_without_its_marker_is_never_trusted(site):
+def test_rolled_back_archive_copy_is_not_trusted_once_its_marker_file_is_deleted(site):
     site.start_copying()
     written(site.connector, A)
     snapshot = shutil.copytree(site.copy, site.folder / "snapshot")
@@ -449,7 +452,7 @@ def test_re_enabled_copy_command_must_copy_the_whole_archive_again(site, old_cop
 
 
 @pytest.mark.parametrize("repeated_first", [False, True])
-def test_a_second_list_adds_a_payment_that_the_first_omitted(site, repeated_first):
+def test_second_bank_list_adds_an_omitted_payment_so_that_it_is_not_paid_twice(site, repeated_first):
     connector = site.connector
     backup = site.back_up()
     file = written(connector, A, B)
@@ -486,7 +489,7 @@ def test_bank_list_may_have_any_currency_and_account_format(site, payment):
     assert site.connector.state(A) == ("pending", None)
 
 
-def test_repeated_payment_to_another_unpayable_account_is_a_conflict(site):
+def test_archived_payment_id_reused_for_an_unpayable_account_is_refused_as_a_conflict(site):
     written(site.connector, A)
     site.lose()
     assert site.completeness.check()
@@ -495,7 +498,7 @@ def test_repeated_payment_to_another_unpayable_account_is_a_conflict(site):
         site.connector.pay(A, type="bank_account", **plain)
 
 
-def test_refund_with_an_archived_id_stays_in_doubt_without_its_payer(site):
+def test_refund_with_an_archived_id_is_refused_as_in_doubt_while_its_payer_is_unknown(site):
     written(site.connector, A)
     site.lose(ASSUMED)
     assert not site.start()

@@ -56,7 +56,7 @@ def restore(bank):
     bank.reader.start()
 
 
-def test_an_imitated_credit_refuses_the_whole_file(bank):
+def test_mt940_file_with_a_credit_injected_through_payer_text_is_refused_entirely(bank):
     honest = mt940("0", "25", CREDIT, ":86:ACME-100002", number="1")
     reason = bank.send(honest + mt940("25", "25.01", *IMITATED, number="2"))
     assert "statement 2 does not add up, but would without the entry at line 15" in reason
@@ -65,7 +65,7 @@ def test_an_imitated_credit_refuses_the_whole_file(bank):
 
 
 @pytest.mark.parametrize("book_by", ["mt940", "camt.053"])
-def test_an_imitated_debit_settles_no_payout(bank, book_by):
+def test_debit_injected_through_payer_text_settles_no_payout(bank, book_by):
     bank.configure(f'book_by = "{book_by}"')
     written(bank, "w-1")
     bank.send(mt940("0", "0.01", *PENNY, ":61:261218D10,00NTRF", ":86:/EREF/w-1/"))
@@ -73,12 +73,12 @@ def test_an_imitated_debit_settles_no_payout(bank, book_by):
     assert refused(bank) == ["0.dat"]
 
 
-def test_the_refusal_names_every_entry_that_could_be_text(bank):
+def test_mt940_refusal_names_every_entry_that_could_be_injected_payer_text(bank):
     reason = bank.send(mt940("0", "900.01", ":61:261218C900,00NTRF", ":86:ACME-100002", *IMITATED))
     assert "without one of the entries at lines 5, 9" in reason
 
 
-def test_a_page_with_an_imitated_entry_is_refused_without_the_other_pages(bank):
+def test_page_with_an_injected_entry_is_refused_before_the_other_pages_arrive(bank):
     bank.send(mt940("25", "25.01", *IMITATED, number="1/2", ends="MM"))
     assert refused(bank) == ["0.dat"]
 
@@ -107,7 +107,7 @@ def test_balance_mismatch_without_a_suspect_entry_is_only_a_warning(bank):
     assert bank.booked() == [(2500, "ACME-100002")]
 
 
-def test_camt_that_would_add_up_without_an_entry_is_only_a_warning(bank):
+def test_camt_balance_mismatch_is_only_a_warning_even_if_one_entry_explains_it(bank):
     bank.configure()
     summary = bank.send(statement("0", "25", entry("25.00"), entry("900.00")))
     assert "warning: statement S-1 does not add up" in summary
@@ -125,7 +125,9 @@ def test_refused_file_books_the_real_amount_once_corrected(bank):
 
 
 @pytest.mark.parametrize("has_read_since", [False, True], ids=["at once", "after a new file"])
-def test_files_of_release_0_11_give_the_same_lines_after_a_restore(bank, lines_of_0_11, has_read_since):
+def test_files_read_by_version_0_11_publish_the_same_entries_after_a_restore(
+    bank, lines_of_0_11, has_read_since
+):
     if has_read_since:
         bank.send(mt940("50.01", "50.01", number="3"))
     restore(bank)
@@ -146,14 +148,16 @@ def test_files_read_before_finalization_are_parsed_as_in_release_0_11(bank, line
     assert bank.emitted() == lines_of_0_11
 
 
-def test_a_new_download_repeats_no_romanian_entry_of_release_0_11(bank, lines_of_0_11):
+def test_romanian_format_entries_booked_by_version_0_11_are_not_rebooked_from_a_new_download(
+    bank, lines_of_0_11
+):
     later = (CREDIT, WITH_CARETS[1].replace("100002", "100004"))
     bank.send(mt940("0.01", "75.01", *WITH_CARETS, *WITH_PLUSES, *later, number="3"))
     assert bank.booked()[len(lines_of_0_11) :] == [(2500, "ACME-100004")]
     assert payers(bank)[-1] is not None
 
 
-def test_a_romanian_entry_of_release_0_11_is_recognised_with_more_detail(bank, lines_of_0_11):
+def test_romanian_format_entry_booked_by_version_0_11_is_not_rebooked_with_more_detail(bank, lines_of_0_11):
     movement, narrative = WITH_CARETS
     detailed = (movement, "DE89370400440532013000", narrative)
     bank.send(mt940("0.01", "50.01", *detailed, *WITH_PLUSES, number="3"))

@@ -76,7 +76,7 @@ def test_retried_refused_file_overwrites_no_new_file(connector: Connector) -> No
 def test_zip_members_with_one_name_are_both_read(
     connector: Connector,
 ) -> None:
-    """A damaged archive before them blocks neither."""
+    """A damaged ZIP file that arrives first is refused, and does not block the intact one."""
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
         for number in (1, 2):
@@ -130,7 +130,10 @@ def test_payment_uses_the_profiles_current_file_name(
 def test_restored_journal_reloads_its_payments_before_reading_statements(
     connector: Connector,
 ) -> None:
-    """Otherwise a debit that was published as our payments would be published again as unexplained."""
+    """
+    If statements were read first, a batch debit that had been matched to our payments would be
+    published again as an unexplained debit.
+    """
     for name in ("w-1", "w-2"):
         connector.pay(name)
     connector.write()

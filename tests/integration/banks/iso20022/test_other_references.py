@@ -77,8 +77,11 @@ def test_credit_matching_two_orders_funds_neither_even_if_one_is_paid(shop, pay,
         assert shop.credited(*orders) == [10_000, 0]
 
 
-def test_alternative_reference_funds_no_order_if_the_credit_conflicts(shop, harness):
-    """The conflict is another amount, another shop's account, another kind, or another quoted order."""
+def test_secondary_reference_funds_no_order_if_the_credits_other_details_do_not_match(shop, harness):
+    """
+    Each credit has one mismatch: a different amount, another shop's collection account, a kind
+    other than a buyer's payment, or a main reference that quotes another order.
+    """
     account = fresh("account")
     harness.a_shop(account=account)
     order = shop.order(bank_reference=new_reference())
@@ -91,7 +94,7 @@ def test_alternative_reference_funds_no_order_if_the_credit_conflicts(shop, harn
     assert shop.credited(order, quoted) == [0, 0]
 
 
-def test_an_order_that_follows_its_credit_cannot_be_cancelled_and_is_funded(harness, pay):
+def test_order_arriving_after_its_credit_is_funded_despite_a_cancellation_request(harness, pay):
     shop = HandlerShop(harness, currency="EUR", prefix="LATE")
     reference = new_reference("LATE")
     pay(tx(text="VIREMENT", e2e=reference))
@@ -103,7 +106,7 @@ def test_an_order_that_follows_its_credit_cannot_be_cancelled_and_is_funded(harn
     assert shop.credited(order) == [10_000]
 
 
-def test_a_queued_order_is_awaited_because_it_may_be_named_too(shop, harness, pay):
+def test_credit_quoting_two_orders_funds_neither_even_if_one_is_still_queued(shop, harness, pay):
     first = new_reference()
     second = new_reference()
     orders = [shop.order(bank_reference=first)]
@@ -130,7 +133,7 @@ def test_a_notification_does_not_reverse_the_credit_that_it_repeats(bank):
     assert [line["other_references"] for line in bank.emitted()] == [[RF]]
 
 
-def test_the_customer_reference_of_mt940_is_searched(bank):
+def test_mt940_customer_reference_is_published_as_a_possible_order_reference(bank):
     bank.configure('book_by = "mt940"')
     bank.send(mt940("0", "25", f":61:2612181218C25,00NTRF{RF}", ":86:VIREMENT"))
     assert [line["other_references"] for line in bank.emitted()] == [[RF]]
@@ -145,7 +148,7 @@ def with_bai_codes(opening, closing, *entries, id_="S-1"):
 
 @pytest.mark.parametrize("is_restored_at_once", [False, True])
 @pytest.mark.parametrize("oldest_code", ["0115", "0122"])
-def test_files_of_earlier_releases_give_the_same_lines_after_a_restore(
+def test_files_read_by_earlier_versions_publish_the_same_entries_after_a_restore(
     bank, oldest_code, is_restored_at_once
 ):
     both = tx(text="two", more=tag(CREDITOR, RF) + tag(CREDITOR, "RF3442"))

@@ -65,7 +65,7 @@ def test_entries_in_overlapping_files_are_booked_once_or_reported_as_ambiguous(b
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (1, 2, 0), (2, 0, 1), (1, 0, 2)])
-def test_other_page_breaks_book_nothing_twice_and_leave_the_day_continuous(bank, order):
+def test_statement_downloaded_again_with_different_page_breaks_books_nothing_twice(bank, order):
     files = [
         mt940("100", "165", *credit(25, A), *credit(40, B)),
         mt940("100", "125", *credit(25, A), number="1/1", ends="FM"),
@@ -84,7 +84,7 @@ def test_equal_credit_after_a_zero_sum_statement_is_booked_as_new(bank):
 
 
 @pytest.mark.parametrize("proof", ["the statement between", "the whole day"])
-def test_equal_credit_after_a_statement_gap_waits_until_the_gap_closes(bank, proof):
+def test_possible_duplicate_credit_after_a_statement_gap_is_booked_once_the_gap_closes(bank, proof):
     bank.send(mt940("0", "25", *credit(25, A), number="1"))
     assert "may be repeats" in bank.send(mt940("65", "95", *credit(25, A), *credit(5, B), number="3"))
     assert bank.booked() == [(2500, A), (500, B)]
@@ -148,14 +148,17 @@ def test_files_that_release_0_3_booked_book_nothing_again(bank, released, has_fi
     assert bank.emitted() == released
 
 
-def test_entries_of_release_0_3_are_counted_against_other_page_breaks(bank, released):
+def test_entries_booked_by_version_0_3_are_not_rebooked_from_differently_split_pages(bank, released):
     more = page(25, 50, 2, "MM", *credit(25, A)), page(50, 115, 3, "MF", *credit(40, B), *credit(25, A))
     bank.send(page(0, 25, 1, "FM", *credit(25, A)) + b"".join(more))
     assert bank.booked()[len(released) :] == [(2500, A)]
 
 
-def test_after_a_restore_files_of_release_0_3_give_the_same_lines(bank, released):
-    """Holdfast may still have the lines; under other ids it would book their money again."""
+def test_files_read_by_version_0_3_publish_the_same_entries_after_a_restore(bank, released):
+    """
+    Holdfast may still have these entries. If they were published under new ids, it would book their
+    money again.
+    """
     bank.forget_everything()
     bank.reader.start()
     by_id = itemgetter("statement_line")

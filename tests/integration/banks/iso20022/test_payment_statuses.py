@@ -70,7 +70,7 @@ def test_a_batch_debit_without_the_held_payment_settles_the_others(connector):
         ("RJCT", "13:00:00", "rejected", 0),
     ],
 )
-def test_a_later_report_ends_a_hold(connector, code, time, state, held):
+def test_only_a_newer_status_report_ends_the_banks_hold_on_a_payment(connector, code, time, state, held):
     file = written(connector, "w-1")
     connector.receive("1.xml", dated(iso.status_report(file, "RVNM"), "12:00:00"))
     connector.receive("2.xml", dated(iso.status_report(file, code), time))
@@ -78,14 +78,14 @@ def test_a_later_report_ends_a_hold(connector, code, time, state, held):
     assert gauge(connector, "payments_held") == held
 
 
-def test_a_report_without_a_status_leaves_the_file_unanswered(connector):
+def test_status_report_without_a_status_leaves_the_payment_files_state_unchanged(connector):
     file = written(connector, "w-1")
     connector.receive("1.xml", iso.status_report(file))
     assert shown(connector, file)["state"] == "written"
 
 
 @pytest.mark.parametrize("name", ["UNKNOWN", ""])
-def test_a_rejection_that_names_no_file_is_shown_and_fails_nothing(connector, name):
+def test_rejection_naming_no_known_payment_file_is_reported_and_fails_no_payment(connector, name):
     file = written(connector, "w-1")
     connector.receive("1.xml", iso.status_report("PAYROLL-7", "ACCP"))
     assert gauge(connector, "rejections_unmatched") == 0

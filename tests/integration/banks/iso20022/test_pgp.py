@@ -161,7 +161,9 @@ def test_the_bank_reads_a_signed_payment_file_and_the_archive_has_plaintext(
     assert connector.state("w-1")[0] == "rejected"
 
 
-def test_the_banks_files_are_verified_once_and_recovered_without_keys(connector, pgp, configure):
+def test_banks_pgp_files_are_booked_once_and_reread_after_a_restore_without_the_keys(
+    connector, pgp, configure
+):
     configure()
     days = [
         iso.statement([iso.Entry(f"{n}.00", text=["x"])], str(n), str(2 * n), sequence=n) for n in range(1, 6)
@@ -244,7 +246,7 @@ def test_providers_reports_need_no_signature(connector, pgp, configure):
     )
 
 
-def test_a_bank_that_does_not_sign_may_send_any_file(connector, pgp, configure):
+def test_signatures_are_not_checked_when_no_bank_signers_are_configured(connector, pgp, configure):
     configure(signers=[])
     connector.receive("1.xml", STATEMENT)
     for by in ([], ["stranger"]):
@@ -296,7 +298,9 @@ def test_a_keyring_that_loses_single_files_is_restored(pgp, tmp_path):
             assert keyring.decrypt(tmp_path / "day", tmp_path / "plain")
 
 
-def test_armor_may_have_a_byte_order_mark(connector, pgp, configure, tmp_path):
+def test_ascii_armored_key_and_message_are_accepted_with_a_byte_order_mark(
+    connector, pgp, configure, tmp_path
+):
     (tmp_path / "bank.asc").write_bytes(BOM_UTF8 + pgp.keys["bank"]["public"].encode())
     configure(bank_key_file=tmp_path / "bank.asc")
     connector.receive("1.asc", BOM_UTF8 + pgp.write(STATEMENT, form="armored").replace(b"\n", b"\r\n"))
@@ -339,7 +343,7 @@ def test_a_subkey_that_expires_soon_is_reported(pgp):
     assert [(line["event"], line["fingerprint"]) for line in logs] == [("pgp_key_expires", expiring)]
 
 
-def test_wrong_keys_stop_the_start_with_the_settings_name(pgp, monkeypatch):
+def test_wrong_pgp_key_prevents_startup_with_an_error_that_names_the_setting(pgp, monkeypatch):
     for changes, message in (
         ({"key_file": pgp.folder / "none"}, "pgp.key_file: .*No such file"),
         ({"bank_key_file": pgp.folder / "bank.mjs"}, "pgp.bank_key_file: .* has no key"),

@@ -46,7 +46,7 @@ def test_one_bad_row_refuses_the_whole_report(connector):
 
 
 @pytest.mark.parametrize("place", ["statements: read", "statements: booked", "statements: archived"])
-def test_each_line_is_published_once_after_a_crash(connector, monkeypatch, place):
+def test_each_report_entry_is_published_once_after_a_crash(connector, monkeypatch, place):
     def crash(reached):
         if reached == place:
             raise SystemExit
@@ -78,7 +78,7 @@ def test_reports_wait_while_workers_of_an_earlier_release_may_run(connector):
     assert len(publish(connector)) == 1
 
 
-def test_only_settlements_with_a_new_line_kind_wait_for_finalization(connector):
+def test_only_settlements_with_a_new_entry_kind_wait_until_the_upgrade_is_finalized(connector):
     with unfinalized(connector.engine, "0077"):
         connector.receive("report.csv", (GENERIC + "cards,s-2,x,refund_reversal,p,5.00,0,5.00,EUR").encode())
         assert [event.data["settlement_id"] for event in publish(connector)] == ["s-1"]

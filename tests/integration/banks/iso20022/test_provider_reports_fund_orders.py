@@ -7,7 +7,7 @@ from tests.workflow_support.iso_files import BUYERS, Entry, statement
 from tests.workflow_support.provider_reports import generic
 
 
-def test_a_report_and_its_credit_fund_the_orders(connector, harness):
+def test_card_orders_are_funded_once_the_providers_report_and_bank_credit_both_arrive(connector, harness):
     shop = CardShop(harness, currency="EUR")
     shop.deposit(500)
     orders = [shop.order(amount) for amount in (10_000, 5_050)]
@@ -42,7 +42,7 @@ def test_a_credit_without_the_settlements_id_is_recognised_by_the_providers_acco
     assert shop.credited(order) == [7_700]
 
 
-def test_a_negative_payout_is_recognised_by_the_account_that_it_went_to(connector, harness):
+def test_debit_for_a_negative_settlement_is_matched_by_the_providers_account(connector, harness):
     payee = "GB94BARC10201530093459"
     shop = CardShop(harness, currency="EUR", payer=payee)
     shop.deposit(2_000)

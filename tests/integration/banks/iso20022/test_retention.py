@@ -65,7 +65,7 @@ def test_an_approver_sees_a_payers_masked_account(bank, harness):
     assert dict(record.facts)["Payer's account"] == "AT61…3201"
 
 
-def test_blanked_entries_are_recognised_in_any_later_file(bank):
+def test_entries_whose_text_retention_erased_are_not_booked_again_from_later_files(bank):
     plain = entry("5.00", tx("5.00", f"{A} from Ida Quill"))
     with_id = entry("7.00", tx("7.00", "ACME-100002 from Ida Quill"), reference="R-1")
     day = statement("0", "17", plain, plain, with_id)
@@ -103,7 +103,7 @@ def test_earlier_releases_file_is_kept_if_it_cannot_be_indexed(bank, released):
     assert [path.name for path in bank.profile.folders.done.iterdir()] == ["equal.sta"]
 
 
-def test_a_blanked_payment_file_still_prevents_paying_twice(bank):
+def test_payment_file_whose_payees_retention_erased_still_prevents_paying_twice(bank):
     for id_, amount in (("w-1", 1000), ("w-2", 2000), ("w-3", 3000)):
         bank.pay(id_, amount, type="iban", iban=iso.BUYERS, holder_name=f"Ida {amount}")
     bank.write()

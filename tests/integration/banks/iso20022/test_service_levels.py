@@ -50,7 +50,7 @@ def test_an_account_without_an_iban_fails_with_that_reason(connector):
     assert connector.pay("w-1", holder_name="A", **british)["reason"] == "iban_required"
 
 
-def test_the_lead_time_applies_to_the_profiles_own_service_level(connector):
+def test_lead_days_delay_only_payments_of_the_profiles_default_service_level(connector):
     terms = connector.profile.payments.model_copy(update={"lead_days": 2, "require_addresses": False})
     connector.restart(payments=terms)
     connector.pay("w-1")
@@ -86,7 +86,7 @@ def test_a_refund_abroad_has_the_address_from_the_payers_credit(connector, repor
         assert f"<Nm>Ayse</Nm><PstlAdr>{written}</PstlAdr>" in connector.out()[0].read_text()
 
 
-def test_transfers_that_the_previous_release_accepted_are_routed_too(connector):
+def test_transfers_queued_by_the_previous_version_get_a_service_level_or_are_rejected(connector):
     waiting = [("w-1", 5, iso.BUYERS), ("w-2", 10**11, iso.BUYERS), ("w-3", 5, TURKISH["iban"])]
     for name, amount, iban in waiting:
         payee = json.dumps(["A Seller", iban, "", "Payout"]).encode()

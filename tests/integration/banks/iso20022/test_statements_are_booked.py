@@ -62,7 +62,7 @@ def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
     assert (line["bank_reference"], line["text"]) == ("", f"{text} | also quoted: {B}, {C}")
 
 
-def test_credit_with_two_references_keeps_its_text_before_finalization(bank):
+def test_credit_with_two_references_keeps_its_original_text_until_the_upgrade_is_finalized(bank):
     both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
     booked = entry("25.00", tx("25.00", "two orders", more=both), more=NTRY_REF)
     with unfinalized(bank.engine, "0115"):
@@ -129,7 +129,7 @@ def released(bank):
     return [row["data"] for row in journal["lines"]]
 
 
-def test_files_that_release_0_2_booked_book_nothing_again(bank, released):
+def test_files_booked_by_version_0_2_book_nothing_when_resent(bank, released):
     for content in FILES.values():
         assert bank.send(content + b"\n").startswith("0 lines booked")
         assert bank.send(content.replace(b"<Stmt><Id>", b"<Stmt><Id>copy of ")).startswith("0 lines booked")
@@ -144,7 +144,7 @@ def test_release_0_2_entries_repeated_with_more_detail_are_not_rebooked(bank, re
     assert bank.booked()[len(released) :] == [(1000, C)]
 
 
-def test_the_last_page_closes_a_statement_that_release_0_2_began(bank, released):
+def test_last_page_closes_a_statement_whose_first_page_version_0_2_read(bank, released):
     bank.closed()
     last = block("147.25", "150.25", entry("3.00"), id_="paged", kinds=("OPBD/INTM", "CLBD"))
     bank.send(camt053(last, page=2, is_last=True))
@@ -152,8 +152,11 @@ def test_the_last_page_closes_a_statement_that_release_0_2_began(bank, released)
     assert len(bank.emitted()) == len(released) + 1
 
 
-def test_after_a_restore_files_of_release_0_2_give_the_same_lines(bank, released):
-    """Holdfast may still have the lines; under other ids it would book their money again."""
+def test_files_read_by_version_0_2_publish_the_same_entries_after_a_restore(bank, released):
+    """
+    Holdfast may still have these entries. If they were published under new ids, it would book their
+    money again.
+    """
     bank.forget_everything()
     bank.reader.start()
     assert {line["statement_line"]: line["amount"] for line in bank.emitted()} == {
@@ -244,7 +247,9 @@ def unreversed_credits(bank):
     ],
     ids=["by reference", "by message", "single entries", "shown in part", "pages"],
 )
-def test_a_batch_has_the_same_parts_whichever_file_comes_first(bank, batch, notifications):
+def test_batch_is_split_identically_whether_statement_or_notification_arrives_first(
+    bank, batch, notifications
+):
     day = statement("0", "35", batch, entry("5.00", tx("5.00", C), reference="R-2"))
     results = []
     for files in ([*notifications, day], [day, *notifications]):
@@ -279,7 +284,7 @@ def test_notification_that_does_not_match_a_batch_does_not_split_it(bank, other)
     assert bank.booked() == [(3000, "")]
 
 
-def test_batch_breakdown_splits_only_one_batch(bank):
+def test_breakdown_that_matches_two_batches_splits_only_one_of_them(bank):
     batches = [entry("30.00", reference=reference, more=NAMES_N1) for reference in ("R-1", "R-2")]
     bank.send(camt054(entry("30.00", *PARTS)), statement("0", "60", *batches))
     assert bank.booked() == [(1000, A), (2000, B), (3000, "")]
@@ -302,10 +307,10 @@ def test_stored_batch_breakdown_is_encrypted_reencrypted_and_expires(bank):
 
 
 @pytest.mark.parametrize("is_read", [True, False], ids=["read", "still waiting"])
-def test_late_breakdown_still_reverses_its_batch_after_a_restore(bank, is_read):
+def test_batch_split_by_a_late_breakdown_is_republished_with_its_reversal_after_a_restore(bank, is_read):
     """
-    Holdfast may have the batch and not its split; the parts alone would book the money twice.
-    The files' modification times must not change that.
+    Holdfast may have booked the batch as a whole, so publishing its parts without the reversal
+    would book the money twice. The order must not depend on the files' modification times.
     """
     day = statement("0", "30", entry("30.00", size(2), reference="R-1"))
     bank.receive("day.xml", day)
@@ -327,7 +332,7 @@ def test_late_breakdown_still_reverses_its_batch_after_a_restore(bank, is_read):
     [entry("-30.00", more=NAMES_N1), entry("-30.00", size(2), reference="R-1")],
     ids=["by message", "by reference"],
 )
-def test_debit_split_during_publishing_is_republished(bank, batch):
+def test_batch_debit_that_is_split_while_being_published_is_published_again(bank, batch):
     bank.send(statement("30", "0", batch))
     feed = JournalFeed(bank.engine)
     on_its_way = feed.wait(threading.Event(), 100, 0)
@@ -416,7 +421,7 @@ def test_a_change_of_format_does_not_book_a_day_again(bank):
     assert bank.breaks() == []
 
 
-def test_mt940_has_pages_repeats_and_gaps_like_camt(bank):
+def test_mt940_pages_are_joined_repeats_skipped_and_gaps_reported(bank):
     bank.configure(accounts=DOLLARS.replace("USD", "EUR").replace(OURS, BUYERS) + 'book_by = "mt940"\n')
     first = mt940("0", "10", *MT940_CREDIT, account=BUYERS, ends="FM")
     second = mt940("10", "30", *MT940_CREDIT * 2, account=BUYERS, number="7/2", ends="MF")

@@ -177,7 +177,7 @@ def test_download_request_from_before_a_payout_stop_never_gets_a_file(connector,
     assert connector.kept.names() == set()
 
 
-def test_download_is_refused_unless_the_profile_sets_by_hand(connector, harness):
+def test_payment_download_is_refused_unless_the_profile_enables_manual_banking(connector, harness):
     switch(connector, by_hand=False)
     connector.pay("w-1")
     with pytest.raises(CommandFailed, match=r"does not set `bank\.by_hand`"):
@@ -483,7 +483,7 @@ def check_start(connector):
 
 
 @pytest.mark.parametrize("place", ["payments: uploaded", "payments: submitted"])
-def test_by_hand_is_refused_while_a_payment_file_awaits_upload(connector, place):
+def test_manual_banking_is_refused_while_a_payment_file_awaits_upload(connector, place):
     switch(connector, by_hand=False)
     connector.pay("w-1")
     assert die(connector, place)
@@ -497,14 +497,14 @@ def test_by_hand_is_refused_while_a_payment_file_awaits_upload(connector, place)
     check_start(connector)
 
 
-def test_by_hand_is_refused_until_the_upgrade_is_finalized(connector):
+def test_manual_banking_is_refused_until_the_upgrade_is_finalized(connector):
     with connector.engine.connect() as connection:
         connection.execute(text("UPDATE deployment SET oldest_code = '0148'"))
         with pytest.raises(CannotStart, match="holdfast migrate --finalize"):
             check_start_by_hand(connection, connector.profile)
 
 
-def test_connector_refuses_to_start_by_hand_while_a_file_awaits_upload(running):
+def test_connector_process_exits_in_manual_banking_mode_while_a_file_awaits_upload(running):
     (running.folder / "bank.toml").write_text(PROFILE_BY_HAND)
     (running.folder / "out" / "HFNR6JLFHCQEWMJW.xml").touch()
     running.start(until="holds the payment file HFNR6JLFHCQEWMJW.xml")

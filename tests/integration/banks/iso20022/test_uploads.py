@@ -258,7 +258,7 @@ def test_banks_answer_resolves_an_unknown_outcome_and_overrides_operators(connec
 
 
 @pytest.mark.parametrize("resolution", Resolution)
-def test_a_resolution_takes_effect_once_whatever_is_restored(connector, resolution):
+def test_operators_resolution_of_an_unknown_upload_takes_effect_once_despite_restores(connector, resolution):
     bank = Receiver(connector)
     file = unknown_file(connector)
     resolve(connector, file, resolution)
@@ -329,7 +329,7 @@ def test_file_wrongly_marked_submitted_by_an_earlier_release_is_sent(connector):
     assert connector.paid() == ["w-1"]
 
 
-def test_a_restore_to_a_file_that_was_abandoned_later_pays_once(connector):
+def test_restore_that_revives_an_abandoned_payment_file_does_not_pay_twice(connector):
     connector.pay("w-1")
     connector.write()
     connector.forget_everything()

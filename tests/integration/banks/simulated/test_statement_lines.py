@@ -117,7 +117,10 @@ def test_many_credits_arrive_in_batches_under_one_signature_each(
 def test_unpublished_credits_survive_a_broker_refusal_and_a_kill(
     bank: BankProcess, make_vhost: Callable[[], str]
 ) -> None:
-    """A vhost without our exchange accepts nothing. No credit may be lost or change its id."""
+    """
+    The broker refuses the credits until the test declares the exchange. They must then arrive under
+    their original ids.
+    """
     bank.stop()
     bank.environment["HOLDFAST_BROKER_URL"] = make_vhost()
     bank.start()

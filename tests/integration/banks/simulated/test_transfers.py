@@ -8,7 +8,7 @@ from tests.workflow_support.child_processes import wait_until
 from workers.payout.instructions import BankStatus
 
 
-def test_a_transfer_settles_and_is_found_again(bank: BankProcess) -> None:
+def test_transfer_submitted_twice_settles_once_and_its_status_can_be_queried(bank: BankProcess) -> None:
     client = bank.client()
     assert client.find("e-1").status is BankStatus.NEVER_SEEN
     assert client.submit(an_instruction()).status is BankStatus.SETTLED
@@ -33,7 +33,7 @@ def test_a_transfer_that_timed_out_after_it_was_accepted_is_found_settled(bank: 
     assert bank.counts()["totals"]["settled"] == {"EUR": 1_250}
 
 
-def test_a_late_transfer_and_a_return_survive_a_kill(bank: BankProcess) -> None:
+def test_delayed_settlement_and_delayed_return_complete_after_the_bank_is_killed(bank: BankProcess) -> None:
     bank.behave(behaviour="late", delay_seconds=0.5)
     assert bank.client().submit(an_instruction("e-late")).status is BankStatus.PENDING
     bank.behave(behaviour="return_after_settling", delay_seconds=0.5)
@@ -50,7 +50,10 @@ def test_a_late_transfer_and_a_return_survive_a_kill(bank: BankProcess) -> None:
 def test_repeated_kills_under_load_move_no_money_twice_and_lose_no_answer(
     bank: BankProcess,
 ) -> None:
-    """Every transfer is sent by two threads at once and again after each kill, under its one id."""
+    """
+    Each transfer is submitted by two threads at once, and again after each kill, always under the
+    same end-to-end id.
+    """
     ids = [f"e-{number}" for number in range(60)]
     settled: set[str] = set()
     lock = threading.Lock()

@@ -159,7 +159,7 @@ def test_two_consumers_share_the_events_and_a_publisher_consumes_none(queue, sho
     assert list(queue.file.parent.iterdir()) == [queue.file]
 
 
-def test_publisher_leaves_a_backlog_alone(queue):
+def test_publisher_consumes_no_events_from_the_shops_queue(queue):
     queue.put("a", "b")
     with Publisher.from_file(queue.file) as publisher:
         publisher.publish("order.cancelled", {"order_id": "o-1"})
@@ -346,7 +346,7 @@ def test_consumer_subscribes_again_after_the_broker_cancels_it(queue, caplog):
         handler.wait_for("a")
 
 
-def test_wrong_login_or_shop_ends_the_run(queue):
+def test_consumer_raises_refused_for_a_wrong_login_or_an_unregistered_shop(queue):
     broker = urlsplit(queue.url)
     wrong_login = broker._replace(netloc=f"nobody:not-shown@{broker.hostname}:{broker.port}").geturl()
     for url, shop in (wrong_login, "acme"), (queue.url, "unregistered"):
@@ -443,7 +443,9 @@ def test_async_handler_is_retried_and_finishes_its_message_when_cancelled(queue)
 # --- the older `Client` beside a consumer ---
 
 
-def test_client_warns_once_when_the_queue_has_a_consumer(queue, shop_login, caplog, recwarn):
+def test_client_warns_once_when_its_event_queue_already_has_another_consumer(
+    queue, shop_login, caplog, recwarn
+):
     with queue.consuming(Handler()), Client.from_file(queue.file) as client:
         queue.wait_for_consumers(1)
         for _ in range(2):

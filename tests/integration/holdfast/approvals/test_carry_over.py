@@ -92,8 +92,11 @@ def test_approval_from_before_logins_migrates_only_if_an_operator_gave_it(staff)
 
 
 @pytest.mark.parametrize(("checker", "is_reported"), [("ben", False), ("ada", True)])
-def test_audit_detects_self_approval_in_actions_logged_by_release_0_3(staff, checker, is_reported):
-    """Release 0.3 linked the second operator's action to their own request, which has no approver."""
+def test_audit_detects_self_approval_in_actions_logged_by_version_0_3(staff, checker, is_reported):
+    """
+    Version 0.3 logged an approval as a separate request that names no approver. The audit must
+    still notice when the same operator both proposed and approved.
+    """
     world = World(staff, "withdrawal approve")
     login = getattr(staff, checker).login
     staff.propose(staff.ada, *world.case().maker, *WHY)

@@ -24,7 +24,7 @@ def is_registered(staff, printed):
     return staff.harness.value(found, key=key.public)
 
 
-def test_an_administrator_gets_a_key_that_works_at_once(staff, add):
+def test_outside_production_an_administrator_gets_a_generated_api_key_without_approval(staff, add):
     assert is_registered(staff, add(staff.ada, production=False).json["api_key"])
 
 

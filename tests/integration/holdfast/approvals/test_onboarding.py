@@ -101,7 +101,7 @@ def test_one_approval_onboards_a_shop_without_recording_its_plaintext_secret(sta
     assert staff.unapproved() == set()
 
 
-def test_second_run_never_drops_the_secret_of_a_pending_proposal(staff, shop):
+def test_repeated_onboarding_is_refused_if_it_would_drop_a_pending_proposals_webhook_secret(staff, shop):
     shop.propose(*WEBHOOK)
     written = shop.content
     Path("secret").write_text("whsec_" + base64.b64encode(bytes(range(32))).decode())
@@ -152,7 +152,7 @@ def test_an_amqp_shop_gets_a_signing_key_and_a_broker_user(staff, shop):
     assert login.password not in definitions + staff.run(staff.ada, "proposal", "list", "--all", "--json").out
 
 
-def test_existing_shop_gets_no_key_even_from_an_earlier_proposal(staff, shop):
+def test_onboarding_an_existing_shop_is_refused_even_through_an_earlier_proposal(staff, shop):
     first = shop.propose()
     second = shop.propose("--ed25519", a_public_key())
     assert shop.approve(first).exit_code == 0

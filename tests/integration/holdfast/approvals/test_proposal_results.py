@@ -46,7 +46,7 @@ def is_recent(written):
     return abs(datetime.now(UTC) - datetime.fromisoformat(written)) < timedelta(hours=1)
 
 
-def test_shrunken_batch_shows_the_approved_amount_and_all_excluded_withdrawals(staff):
+def test_partly_approved_batch_shows_the_approved_amount_and_all_excluded_withdrawals(staff):
     world, sellers = withdrawals_in_review(staff, stays=6_000, goes=7_000, early=4_000)
     freeze(world, sellers["early"])
     number = propose_batch(world)
@@ -159,7 +159,7 @@ def test_carry_over_download_lists_every_seller_with_current_enrolment(staff):
     assert whole_list(ben, number) == rows
 
 
-def test_only_a_proposal_with_a_list_has_a_download(staff):
+def test_proposal_without_an_item_list_offers_no_csv_download(staff):
     number, _ = staff.propose(staff.ada, *World(staff, "seller unfreeze").case().maker, *WHY)
     ben = staff.browser(staff.ben)
     assert "Download" not in ben.read(f"/proposal?id={number}")

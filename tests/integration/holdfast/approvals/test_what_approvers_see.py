@@ -91,7 +91,10 @@ def test_carry_over_proposal_shows_its_file_and_current_seller_facts(staff, tmp_
 
 
 def test_both_operators_are_warned_of_seller_ids_mangled_by_a_spreadsheet(staff):
-    """The approver is warned even of a proposal that release 0.8 stored without these findings."""
+    """
+    The approver is warned even if the proposal was stored without these warnings, as version 0.8
+    stored it.
+    """
     world = World(staff, "shop carry-over")
     maker = world.case().maker
     listed = "seller_id,amount,currency\n123,70,CNY\n01-Mar,30,CNY\n"
@@ -156,7 +159,7 @@ def test_approver_can_compare_the_full_account_number(staff, name, monkeypatch):
     assert IBAN not in staff.harness.value("SELECT string_agg(p::text, '') FROM proposals AS p")
 
 
-def test_proposed_hmac_secret_cannot_be_disclosed_as_an_account(staff):
+def test_showing_a_proposals_payout_account_is_refused_for_an_hmac_key_proposal(staff):
     staff.harness.execute("UPDATE deployment SET production = true")
     add = ("shop", "key", "add", World(staff, "").shop, "--scope", "orders", "--hmac-file", "-")
     number, _ = staff.propose(staff.ada, *add, stdin=f"whsec_{'k' * 44}")

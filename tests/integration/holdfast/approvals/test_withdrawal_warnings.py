@@ -224,7 +224,7 @@ def test_batch_warns_of_every_reset_even_after_a_refused_approval(shop, staff, m
     assert shop.cleared() == {"ann", "bob"}
 
 
-def test_batch_from_the_previous_release_excludes_an_unmentioned_password_reset(shop):
+def test_batch_proposed_by_the_previous_version_excludes_a_withdrawal_with_an_unshown_reset(shop):
     shop.enrol("bob")
     shop.withdraw("bob")
     reset_without_a_check(shop, "ann")
@@ -264,7 +264,7 @@ def test_withdrawal_review_names_another_seller_with_the_same_account(shop, staf
 
 
 @pytest.mark.parametrize("is_by_number", [False, True])
-def test_a_warning_after_the_proposal_needs_both_operators_again(shop, staff, is_by_number):
+def test_fraud_warning_raised_after_a_proposal_makes_both_operators_approve_again(shop, staff, is_by_number):
     shop.withdraw("ann")
     number = shop.propose("ann")
     shop.send(shop.platform.requests_reset("ann"))

@@ -21,7 +21,7 @@ def test_clawback_takes_its_currency_from_the_amount_and_refuses_a_conflict(cli,
     assert harness.value("SELECT sum(amount_minor) FROM claims WHERE shop_id = :shop", shop=shop) == 500
 
 
-def test_limits_take_major_units(cli, harness):
+def test_shop_limits_command_accepts_amounts_in_major_units(cli, harness):
     changed = cli("shop", "limits", harness.a_shop(), "--per-day", "25.00 EUR", "--per-hour", "3", "--json")
     assert changed.json["limits"] == {"EUR": {"per_withdrawal": None, "per_day": 2_500, "per_hour": 3}}
 

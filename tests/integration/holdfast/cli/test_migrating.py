@@ -131,7 +131,10 @@ def test_init_accepts_a_newer_schema_only_while_it_is_compatible(init_request, r
 def test_migration_blocked_by_pg_dump_names_it_and_succeeds_when_repeated(
     owner, database_url, tmp_path, monkeypatch
 ):
-    """Calls the function directly, because the tests' audit keeps a snapshot open around each command."""
+    """
+    The test calls `upgrade_database` directly, because the test suite's audit holds a snapshot open
+    around each CLI command, which would also block the migration.
+    """
     shutil.copytree(revisions.MIGRATIONS, tmp_path, dirs_exist_ok=True)
     (tmp_path / "versions" / f"{NEWER}_index.py").write_text(INDEX.format(before=head_revision()))
     with monkeypatch.context() as patch:

@@ -64,7 +64,7 @@ def test_an_accounts_cash_includes_its_opening_balance_once(cli, harness):
     assert cash() == closing
 
 
-def test_no_cell_of_the_evidence_is_a_formula(cli, harness, tmp_path):
+def test_safeguarding_evidence_csv_escapes_an_account_name_that_looks_like_a_formula(cli, harness, tmp_path):
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     add = ("bank", "account", "add", "sim", "=1+1", "--currency", "NOK", "--purpose", "clients")
     assert cli(*add).exit_code == 0
@@ -86,7 +86,7 @@ def test_seller_show_lists_schedules(cli, harness):
     assert "CNY to d-1, weekly on Friday; active" in cli("seller", "show", platform.shop, seller).out
 
 
-def test_seller_show_knows_a_seller_with_money_who_never_enrolled(cli, harness):
+def test_seller_show_prints_the_balances_of_a_seller_who_never_enrolled(cli, harness):
     shop = harness.a_shop()
     harness.released_order(shop, splits={"s-1": 1_250})
     shown = cli("seller", "show", shop, "s-1", "--json").json

@@ -25,7 +25,7 @@ def test_bank_key_expire_sets_the_keys_end_date(cli, harness):
     assert harness.value("SELECT not_after FROM sender_keys WHERE key_id = :key", key=key).year == 2100
 
 
-def test_refused_bank_file_is_retried_and_missing_file_declared_lost(cli, harness):
+def test_operators_can_retry_a_refused_bank_file_and_mark_a_missing_one_as_lost(cli, harness):
     harness.execute(
         "INSERT INTO connector.received_files (file, sha256, state) VALUES ('a.xml', '', 'refused')"
     )
@@ -47,7 +47,7 @@ def test_a_proposed_payout_to_a_closed_shops_seller_is_rejected(cli, harness, pl
     assert harness.value("SELECT state FROM seller_payouts") == "rejected"
 
 
-def test_a_shop_payout_without_a_bank_status_is_resolved(cli, make_harness, monkeypatch):
+def test_operators_can_resolve_a_shop_payout_without_a_bank_status_as_failed(cli, make_harness, monkeypatch):
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER]))
     shop = harness.a_shop(fee_bps=1_000)
@@ -71,7 +71,7 @@ def test_replay_can_be_requested_and_abandoned(cli, harness):
     assert harness.value("SELECT state FROM replays") == "finished"
 
 
-def test_reseal_replaces_foreign_transaction_ids_in_the_safeguard_log(cli, harness):
+def test_recover_reseal_replaces_another_servers_transaction_ids_in_the_safeguard_log(cli, harness):
     harness.released_order(harness.a_shop())
     harness.execute("""
         SET LOCAL session_replication_role = replica;

@@ -66,7 +66,9 @@ def test_refused_command_returns_to_the_form_with_its_input(ada):
     assert value_of(response, "why") == "other currency"
 
 
-def test_approval_needs_another_operator_the_role_the_password_and_the_preview(office, ada, ben, sam):
+def test_approval_needs_a_second_finance_operator_their_password_and_a_matching_preview(
+    office, ada, ben, sam
+):
     number = proposed(ada.run(CLAWBACK, amount="1200", currency="EUR", why="fraud"))
     assert "Claw back the money #" in ben.read("/approvals")
     assert "Amount 1,200.00 EUR" in ben.read(f"/proposal?id={number}")
@@ -202,7 +204,7 @@ def test_a_quarantined_message_is_discarded(office, sam):
     assert record not in sam.get("/quarantine").text
 
 
-def test_nothing_is_changed_until_logins_are_enforced(office, ada):
+def test_console_is_read_only_until_operator_logins_are_enforced(office, ada):
     token = value_of(ada.submit("/actions/pause", why="early"), "token")
     since = office.harness.value("SELECT proven_since FROM deployment")
     office.harness.execute("UPDATE deployment SET proven_since = NULL")

@@ -42,7 +42,9 @@ def notified_order(office, case):
         ("dispute lost", "lost card dispute c1 has no booked line"),
     ],
 )
-def test_an_unsettled_card_order_says_first_why_it_is_frozen(office, ada, case, reason):
+def test_frozen_card_order_page_shows_the_freeze_reason_before_the_missing_settlement(
+    office, ada, case, reason
+):
     shop, order = notified_order(office, case)
     page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
     assert page.index(f"The order is frozen because {reason}") < page.index("settlement has not arrived")

@@ -87,7 +87,7 @@ def test_an_error_names_the_field_by_its_label(ada, path, form, message):
     assert message in text_of(response), text_of(response)
 
 
-def test_form_ignores_edits_to_its_record_and_keeps_input_on_change(ada):
+def test_form_ignores_a_tampered_record_id_and_keeps_input_when_the_operator_goes_back(ada):
     review = ada.submit("/actions/match?bank=sim&entry=L-900", entry="L-901", shop="a", order="b", why="c d")
     assert "Entry L-900" in text_of(review)
     form = ada.get(html.unescape(re.search(r'href="([^"]*)">Change', review.text)[1]))
@@ -140,7 +140,7 @@ def test_shop_can_be_added_keyed_changed_suspended_and_resumed(office, ada, fini
     assert terms() == [("active", 7, 0)]
 
 
-def test_the_passkey_term_is_turned_on_kept_and_turned_off(office, ada, finish):
+def test_shop_terms_form_enables_keeps_and_disables_the_passkey_requirement(office, ada, finish):
     shop = office.harness.a_shop()
     form = f"shop-terms?shop={shop}"
     finish(form, require_passkey="yes")
@@ -169,7 +169,7 @@ def test_a_password_is_reset_and_a_destination_removed(office, finish):
     assert harness.value("SELECT removed_at FROM destinations WHERE seller_id = 's-4'") is not None
 
 
-def test_an_operator_is_asked_again_if_the_facts_have_changed(office, ada, finish):
+def test_console_asks_for_confirmation_again_if_the_data_changed_since_the_preview(office, ada, finish):
     review = ada.submit("/actions/clawback?shop=lantern&seller=s-2", amount="3", currency="EUR", why="stale")
     finish("clawback?shop=lantern&seller=s-2", amount="1", currency="EUR")
     again = ada.submit("/confirm", token=value_of(review, "token"))

@@ -166,7 +166,7 @@ def test_the_journal_has_a_byte_order_mark_and_hledger_reads_it(ada, tmp_path):
     assert books.balances() == as_in_hledger(ada.get("/reports/trial-balance.csv").text)
 
 
-def test_the_sellers_report_and_the_evidence_cover_their_period(office, ada):
+def test_seller_and_safeguarding_csv_reports_include_only_the_requested_period(office, ada):
     released = office.harness.value("SELECT sum(amount_minor) FROM postings WHERE kind = 'released'")
     assert sum(Decimal(row["net"]) for row in download(ada, "/reports/sellers.csv")) * 100 == released
     assert download(ada, "/reports/sellers.csv?to=2020-01-01") == []

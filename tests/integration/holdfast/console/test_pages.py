@@ -90,7 +90,7 @@ def test_overview_shows_liabilities_bank_cover_and_open_tasks(office, ada):
     assert "Withdrawal w-90 seller s-1: limit per withdrawal, seller limit 1,500.00 EUR" in reviews
 
 
-def test_overview_dates_the_bank_check_by_the_oldest_client_account(office, ada):
+def test_overview_shows_the_bank_check_of_the_least_recently_reconciled_client_account(office, ada):
     harness = office.harness
     harness.execute("""INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)
                        VALUES ('sim', 'SECOND', 'SECOND', 'EUR', 'clients', false)""")
@@ -240,7 +240,7 @@ def test_statement_is_paginated_without_gaps_and_equals_its_csv(office, ada, mon
     assert ada.get(f"/seller/statement.csv?{query}").text == download.text
 
 
-def test_lists_are_paged_by_key(office, ada, monkeypatch):
+def test_paginated_lists_show_every_row_exactly_once(office, ada, monkeypatch):
     def listed(path, label, pattern):
         pages = [*following(ada, path, label)]
         assert len(pages) > 1, path

@@ -31,7 +31,7 @@ def shop(office):
     return HandlerShop(office.harness, currency="EUR")
 
 
-def test_seller_figure_is_the_same_on_every_page(office, ada, shop):
+def test_seller_balances_have_the_same_labels_and_amounts_across_console_pages(office, ada, shop):
     shop.sell(**{"s-1": 9_000})
     execute(shop.harness, ChangeSellerLimits(shop=shop.id, holdback="80.00 EUR"))
     paid_order(shop, 500)
@@ -49,7 +49,7 @@ def test_seller_figure_is_the_same_on_every_page(office, ada, shop):
     assert (row["available"], row["held"]) == ("90.00", "30.00")
 
 
-def test_ledger_totals_do_not_reuse_the_labels_of_seller_figures(ada):
+def test_overview_and_shop_page_do_not_reuse_the_seller_pages_balance_labels(ada):
     for path in ("/", "/shop?id=lantern"):
         assert not re.findall(">(Withdrawable|Held|Unpaid orders)<", ada.get(path).raise_for_status().text)
     assert "Withdrawable" not in ada.read("/withdrawal?shop=lantern&id=w-1")

@@ -29,7 +29,7 @@ def requests(browser, shop):
     return [" ".join(html.unescape(re.sub("<[^>]*>", " ", row)).split()) for row in reversed(rows)]
 
 
-def test_each_request_is_shown_with_its_answer(sam, shop):
+def test_each_password_or_destination_request_is_listed_with_its_outcome(sam, shop):
     platform = shop.platform
     for event in (
         platform.enrols("s-1", destination_id="<i>"),

@@ -34,7 +34,7 @@ def resolve(office, ada, ben, file, outcome):
     return lambda: ben.approve(proposal.url.params["id"], office.ben.password)
 
 
-def test_to_do_list_shows_waiting_payments_with_a_button_for_finance(connector, ada, sam):
+def test_waiting_payments_are_listed_and_only_finance_sees_the_button_to_take_them(connector, ada, sam):
     connector.pay("w-2", 10_000)
     overview = ada.read("/")
     assert "2 payments, in all 140.00 EUR" in overview
@@ -50,7 +50,7 @@ def test_taking_payments_requires_the_finance_role(connector, sam):
     assert connector.kept.names() == set()
 
 
-def test_only_the_operator_who_took_a_file_can_download_it(office, connector, file, ada, ben):
+def test_only_the_operator_who_requested_a_payment_file_can_download_it(office, connector, file, ada, ben):
     first = ada.submit(f"/bank/download?id={file}")
     with office.logged_in(office.ada) as later:
         second = later.submit(f"/bank/download?id={file}")
@@ -61,7 +61,7 @@ def test_only_the_operator_who_took_a_file_can_download_it(office, connector, fi
     assert ben.submit(f"/bank/download?id={file}").status_code == 404
 
 
-def test_a_restarted_console_has_no_download_and_names_the_remedy(office, file):
+def test_payment_file_download_after_a_console_restart_returns_404_and_suggests_resending(office, file):
     with office.another_console() as url, office.logged_in(office.ada, url) as ada:
         response = ada.submit(f"/bank/download?id={file}")
     assert response.status_code == 404
@@ -79,7 +79,9 @@ def test_slowly_written_payment_file_appears_after_a_reload(connector, ada, monk
     assert file in ada.read("/bank/taken")
 
 
-def test_payment_file_page_shows_accounts_only_through_a_logged_disclosure(connector, file, ben, sam):
+def test_viewing_a_payment_files_payee_accounts_needs_the_finance_role_and_is_logged(
+    connector, file, ben, sam
+):
     page = ben.read(f"/bank/file?id={file}")
     assert f"File id {file} Payments 1 Sum 40.00 EUR" in page
     assert iso.BUYERS not in page

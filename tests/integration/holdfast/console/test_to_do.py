@@ -56,7 +56,7 @@ def test_reported_missing_deposit_is_exactly_enough_to_fund_every_order(  # noqa
     assert "deposit" not in ada.read("/")
 
 
-def test_several_currencies_share_one_table(office, ada):
+def test_overview_shows_the_totals_of_all_currencies_in_one_table(office, ada):
     CardShop(office.harness, currency="JPY").order(5_000)
     text = ada.read("/")
     assert text.count("Owed to sellers") == 1
@@ -186,7 +186,7 @@ def test_failed_incremental_audit_checks_are_listed_until_they_pass(office, ada,
     assert [audit(0), audit(1), audit(0), audit(-1)] == [False, True, True, False]
 
 
-def test_credit_quoting_two_orders_is_offered_a_split_between_them(office, ada):
+def test_suspense_page_offers_to_split_a_credit_that_quotes_two_orders(office, ada):
     add_suspense(office.harness)
     response = ada.get("/suspense?id=L-910")
     text = ada.read("/suspense?id=L-910")
@@ -197,7 +197,7 @@ def test_credit_quoting_two_orders_is_offered_a_split_between_them(office, ada):
     assert [hint.order for hint in entry(office, "L-910").hints] == ["o-3001", "o-3002"]
 
 
-def test_every_quoted_order_is_listed_in_any_state_or_spelling(office, ada):
+def test_suspense_page_lists_every_order_a_credit_quotes_in_any_state_or_spelling(office, ada):
     harness = office.harness
     orders = unpaid_orders(harness, o_40=100, **{f"o_40{n}": 100 for n in range(8)})
     harness.send_bank_events(bank_credited(credit_data(orders[1])))

@@ -162,7 +162,9 @@ def test_a_charged_back_order_is_not_shown_as_released(ada, paying):
     ("is_released", "minor", "badge"),
     [(True, 30_00, "Released"), (True, 100_00, "Released"), (False, 100_00, "Refunded")],
 )
-def test_a_return_that_only_the_provider_reports_is_no_chargeback(ada, paying, is_released, minor, badge):
+def test_refund_reported_only_by_the_provider_is_not_shown_as_a_chargeback(
+    ada, paying, is_released, minor, badge
+):
     shop = CardShop(paying, currency="EUR", fee_bps=1_000)
     order = shop.order(100_00)
     shop.settle(line("payment", order))
@@ -188,7 +190,7 @@ def test_partial_chargeback_after_release_shows_the_sellers_share(ada, paying):
     )
 
 
-def test_each_deduction_after_the_release_is_named_with_its_cause(ada, paying):
+def test_order_headline_lists_each_deduction_after_release_with_its_amount_and_cause(ada, paying):
     shop = CardShop(paying, currency="EUR", fee_bps=1_000, refund_days=14)
     shop.deposit(100_00)
     shop.settle(line("payment", order := shop.order(100_00)))
@@ -213,7 +215,7 @@ def test_headline_of_an_unfunded_disputed_order_begins_with_its_freeze(ada, payi
 
 
 def test_card_refund_is_shown_as_pending_until_the_provider_settles_it(ada, paying):
-    """The journal also gives the order's id on the refund's postings."""
+    """The test also checks that the journal export gives the order id on the refund's postings."""
     shop = CardShop(paying, currency="EUR")
     order = shop.order(10_000)
     shop.settle(line("payment", order))
@@ -248,7 +250,7 @@ def test_a_failed_payout_is_explained_at_the_step_that_failed(ada, rejecting):
     assert "has failed (AC04: the account is closed)" in ada.read(f"/seller?shop={shop}&id={seller}")
 
 
-def test_a_withdrawal_in_review_is_not_withdrawn(ada):
+def test_withdrawal_in_review_is_shown_as_in_review_and_not_as_paid(ada):
     assert read(ada, "withdrawal", "lantern", "w-90")[0] == "In review"
     statement = ada.read("/seller/statement?shop=lantern&id=s-1&from=2020-01-01")
     assert "Withdrawal In review w-90" in statement
@@ -283,7 +285,7 @@ def test_a_card_surplus_is_shown_until_it_is_refunded(ada, paying):
     assert "owed to the buyer" not in ada.read(path)
 
 
-def test_cart_shows_each_shares_net_commission_and_a_duplicate_payment(
+def test_multi_seller_order_shows_net_commission_per_seller_and_a_duplicate_payment(
     ada, paying, database_url, monkeypatch, capsys
 ):
     shop = HandlerShop(paying, fee_bps=1_000)
@@ -337,7 +339,7 @@ def postpone(shop, order, days, *sellers):
     return deliver_by
 
 
-def test_a_pre_order_waits_for_its_delivery_and_lists_each_postponement(ada, paying, trace):
+def test_pre_order_is_shown_as_awaiting_delivery_with_each_postponement(ada, paying, trace):
     shop, order = a_pre_order(paying, a=500_00)
     _, headline, _ = read(ada, "order", shop.id, order["order_id"])
     assert headline.startswith("500.00 EUR is held for a. The order waits for its delivery; without one, ")
@@ -371,7 +373,7 @@ def test_a_pre_order_waits_for_its_delivery_and_lists_each_postponement(ada, pay
     assert headline.startswith("500.00 EUR is held for a until the protection period ends on")
 
 
-def test_a_cart_names_the_seller_whose_delivery_it_waits_for(ada, paying):
+def test_multi_seller_order_shows_which_sellers_delivery_is_outstanding(ada, paying):
     shop, order = a_pre_order(paying, a=60_00, b=40_00)
     postpone(shop, order, 90, "b")
     # Its answer covers both sellers, but only one deadline moves.
@@ -445,7 +447,7 @@ def test_seller_page_explains_a_holdback_and_a_balance_below_the_minimum(ada, pa
     assert "waits for the seller to request it" not in page
 
 
-def test_a_sellers_schedule_is_shown_with_the_seller_and_with_its_run(ada, paying):
+def test_payout_schedule_is_shown_on_the_seller_page_and_on_its_withdrawal(ada, paying):
     platform = paying.platform(shop := paying.a_shop())
     allow_schedules(paying, shop)
     seller = paying.a_seller(platform, available=5_000)

@@ -33,7 +33,7 @@ def site(tmp_path):
 
 
 def test_init_lets_a_shops_broker_user_publish_new_event_types(site):
-    """The shop keeps its password."""
+    """The shop's broker user gets the new permissions and keeps its existing password."""
 
     def refused():
         url = site.servers.rabbitmq.url_of("shop.acme", PASSWORD)

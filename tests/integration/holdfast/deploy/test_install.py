@@ -342,7 +342,7 @@ class TestEmptyServers:
         monkeypatch.setenv("HOLDFAST_BROKER_STREAMS", "true")
         assert "has HOLDFAST_BROKER_STREAMS=false, not true" in init(tmp_path)[1]
 
-    def test_lost_seller_page_key_can_be_replaced_as_advised(
+    def test_init_generates_a_new_seller_page_key_once_both_halves_are_removed(
         self, servers, init, first, tmp_path, monkeypatch, capsys
     ):
         def enable_the_page(*earlier):
@@ -377,8 +377,10 @@ class TestEmptyServers:
         new_key = read_file(tmp_path / "sellers.env")["HOLDFAST_SELLERS_SIGNING_KEY"]
         assert public_page_key(new_key) in enable_the_page()
 
-    def test_group_roles_of_another_administrator_need_the_admin_option(self, servers, init, first, tmp_path):
-        """Up to PostgreSQL 15, CREATEROLE includes it."""
+    def test_init_requires_the_admin_option_on_roles_created_by_another_administrator(
+        self, servers, init, first, tmp_path
+    ):
+        """The option is required from PostgreSQL 16 on. In earlier versions, CREATEROLE is enough."""
         servers.sql("CREATE ROLE holdfast_escrow")
         options = (*first, "--operator", "ada", "--operator", "ben", "--dry-run")
         exit_code, printed = init(tmp_path, *options)
@@ -515,7 +517,10 @@ class TestInterruptedInstallation:
 
     @pytest.mark.usefixtures("folder")
     def test_a_login_of_another_database_cannot_connect(self, servers):
-        """Its group role has privileges in both databases."""
+        """
+        Group roles are shared by all databases of a server, so membership in one must not be enough
+        to connect.
+        """
         servers.sql(
             f"CREATE ROLE foreign_payment LOGIN PASSWORD '{servers.password}' IN ROLE holdfast_payment"
         )
@@ -540,7 +545,7 @@ class TestInterruptedInstallation:
         for variable in ("HOLDFAST_DATABASE_URL", "HOLDFAST_BROKER_URL", "HOLDFAST_BANK_URL"):
             assert files["payout"][variable].endswith("=/etc/holdfast/tls/ca.pem")
 
-    def test_the_manifests_find_every_secret(self, folder):
+    def test_generated_secrets_are_exactly_those_that_the_kubernetes_manifests_reference(self, folder):
         made = {
             document["metadata"]["name"]: document.get("stringData") or document["data"]
             for document in yaml.safe_load_all((folder / "secrets.yaml").read_text())
@@ -553,7 +558,10 @@ class TestInterruptedInstallation:
         assert needed == {(name, key) for name in made for key in made[name]}
 
     def test_later_init_adds_only_what_is_missing(self, servers, init, folder):
-        """As after a release that adds the process `query` and a broker permission for the relay."""
+        """
+        The test simulates an upgrade to a version that adds the `query` process and a broker
+        permission for the relay.
+        """
         (folder / "query.env").unlink()
         servers.sql("DROP OWNED BY holdfast_query_login; DROP ROLE holdfast_query_login", "holdfast")
         servers.api("DELETE", "users/holdfast-query")
@@ -578,7 +586,7 @@ class TestInterruptedInstallation:
         assert manifests == f"write {folder}/secrets.yaml"
         assert [step.split()[0] for step in checks] == ["migrate", "declare", "check"]
 
-    def test_a_lost_password_is_replaced_as_advised(self, servers, init, folder):
+    def test_init_succeeds_after_a_lost_password_is_reset_as_its_error_advises(self, servers, init, folder):
         before = read_file(folder / "escrow.env")
         (folder / "escrow.env").unlink()
         assert "set a new one with `ALTER ROLE` or `rabbitmqctl change_password`" in init(folder)[1]
@@ -594,7 +602,7 @@ class TestInterruptedInstallation:
             read_file(folder / "escrow.env")["HOLDFAST_ENCRYPTION_KEY"] == before["HOLDFAST_ENCRYPTION_KEY"]
         )
 
-    def test_a_lost_key_of_the_connector_is_replaced_as_advised(self, init, folder):
+    def test_init_succeeds_after_a_lost_bank_connector_key_is_regenerated_as_advised(self, init, folder):
         (folder / "bank.key").unlink()
         [keygen] = re.findall(r"`python (-m .+?)`", init(folder)[1])
         public_key = subprocess.check_output([sys.executable, *keygen.split()], text=True)
@@ -602,7 +610,7 @@ class TestInterruptedInstallation:
         assert exit_code == 0, printed
         assert f"bank key add hausbank --ed25519 {public_key}" in printed, printed
 
-    def test_init_after_a_rollback_keeps_the_newer_releases_broker_permissions(self, servers, init, folder):
+    def test_init_after_a_rollback_keeps_the_newer_versions_broker_permissions(self, servers, init, folder):
         path = "permissions/holdfast/holdfast-escrow"
         own = servers.api("GET", path)
         newer = own | {"read": f"{own['read']}|^next$"}
@@ -758,7 +766,7 @@ class TestTwoInstallationsInOneDatabase:
             assert run_as("ada", schema, "audit")["ok"]
 
     @pytest.mark.usefixtures("folders")
-    def test_no_broker_user_has_both_virtual_hosts(self, servers):
+    def test_no_broker_user_has_permissions_on_both_installations_virtual_hosts(self, servers):
         users = [row["user"] for row in servers.api("GET", "permissions") if row["user"] != "admin"]
         assert {"holdfast-payment", "holdfast-payment.north"} <= set(users)
         assert len(users) == len(set(users))
@@ -767,7 +775,10 @@ class TestTwoInstallationsInOneDatabase:
         ("own", "foreign"), [("public", "north', 'north_connector"), ("north", "public', 'connector")]
     )
     def test_no_login_has_a_privilege_in_the_other_installations_schema(self, servers, folders, own, foreign):
-        """Only functions that run with the caller's own privileges are open to everybody, in `public`."""
+        """
+        Functions in `public` that run with the caller's own privileges are exempt: any login may
+        call them.
+        """
         urls = [read_file(path).get("HOLDFAST_DATABASE_URL") for path in folders[own].glob("*.env")]
         logins = {login_of(url).name for url in urls if url} - {""} | {f"ada_{own}", f"ben_{own}"}
         assert len(logins) >= len(PROCESSES)
@@ -797,7 +808,7 @@ class TestTwoInstallationsInOneDatabase:
             with psycopg.connect(url) as connection, pytest.raises(psycopg.errors.InsufficientPrivilege):
                 connection.execute(statement.format(other))
 
-    def test_init_keeps_the_folders_schema_and_refuses_a_shared_virtual_host(
+    def test_init_refuses_to_change_schema_or_share_another_installations_virtual_host(
         self, servers, init, folders, tmp_path, monkeypatch
     ):
         exit_code, printed = init(folders["north"], "--dry-run", "--json")

@@ -205,7 +205,7 @@ def test_mistyped_backup_age_limit_is_an_error_and_keeps_alerting(server):
 
 
 @pytest.mark.release
-def test_a_standby_with_the_primarys_configuration_reports_nothing(server, tmp_path):
+def test_standby_that_inherits_the_primarys_backup_settings_reports_no_backup_problem(server, tmp_path):
     server.configure(holdfast__database_backup_hours=26)
     standby = Server(tmp_path / "standby", settings={"archive_mode": "on", "archive_command": ""})
     try:

@@ -69,7 +69,9 @@ def test_shop_with_long_references_is_reported_before_its_first_gbp_order(operat
     assert f"{euros.id} would derive 19" in warning()
 
 
-def test_a_short_reference_funds_its_order_and_ends_the_warning(operate, open_shop, bank, harness):
+def test_short_bank_reference_survives_gbp_truncation_and_clears_the_length_warning(
+    operate, open_shop, bank, harness
+):
     shop = open_shop("LAN")
     derived = shop.order(bank_reference=derive_reference("LAN", shop.id, "o-1"))
     assert f"{shop.id} last used 20" in warning()

@@ -77,7 +77,7 @@ def poller(engine):
 
 
 @pytest.mark.parametrize("commits", list(permutations(range(3))), ids=str)
-def test_no_order_of_commits_skips_or_repeats_an_event(engine, poller, commits):
+def test_feed_serves_each_event_once_whichever_transaction_commits_first(engine, poller, commits):
     connections = [engine.connect() for _ in commits]
     # The first to write has the latest time.
     written = [
@@ -122,7 +122,7 @@ def test_after_a_restore_events_with_reused_transaction_ids_are_served(poller, i
     assert poller.poll() == []
 
 
-def test_after_a_dump_events_with_new_transaction_ids_are_served(poller):
+def test_feed_skips_no_event_after_a_dump_and_reload_changes_transaction_ids(poller):
     served = poller.commit(xact="'90'")
     poller.receive([served])
     # It began before the served one, and wrote after it.
@@ -132,7 +132,7 @@ def test_after_a_dump_events_with_new_transaction_ids_are_served(poller):
     assert {unserved, new} <= set(poller.poll())
 
 
-def test_a_cursor_outlives_the_event_that_retention_removed(poller):
+def test_cursor_stays_valid_after_retention_deletes_the_event_it_points_to(poller):
     first = [poller.commit(minutes=minutes) for minutes in (-900, -800, 0)]
     poller.receive(first)
     later = poller.commit(minutes=1)

@@ -131,7 +131,7 @@ def test_state_filter_lists_each_order_under_its_own_state(harness, shop):
     ]
 
 
-def test_the_net_commission_is_what_the_shop_has_kept(harness, shop):
+def test_net_commission_is_zero_until_release_and_is_reduced_by_refunds(harness, shop):
     execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
     held = shop.order(6_000)
     sold = shop.sell(a=6_000)
@@ -208,7 +208,7 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
         assert shop.ids(name, seller_id="nobody") == Shop(harness).ids(name) == []
 
 
-def test_a_retried_refund_is_listed_as_cancelled_with_its_order(make_harness):
+def test_retried_refund_is_listed_as_cancelled_once_its_order_is_cancelled(make_harness):
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop = Shop(harness)
     order = shop.order(splits={"s-1": 100})
@@ -253,7 +253,7 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
     assert "locked_until" in profile
 
 
-def test_an_account_that_operators_registered_lets_nobody_withdraw(harness, shop):
+def test_seller_whose_only_account_was_registered_by_operators_cannot_withdraw(harness, shop):
     seller = harness.a_seller(shop.platform, available=10_000)
     harness.execute("UPDATE destinations SET is_by_operators = true WHERE shop_id = :shop", shop=shop.id)
     harness.seller_withdraws(shop.platform.withdraws(seller, 900))
@@ -264,7 +264,7 @@ def test_an_account_that_operators_registered_lets_nobody_withdraw(harness, shop
     assert profile["accounts"][0]["is_by_operators"]
 
 
-def test_no_read_shows_a_silent_freeze(harness, shop):
+def test_silently_freezing_a_seller_changes_no_read_api_response(harness, shop):
     seller = harness.a_seller(shop.platform, available=10_000)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     shop.order(splits={seller: 100})
@@ -329,8 +329,11 @@ def nodes_of(plan):
 
 
 @pytest.mark.parametrize("name", ["orders", "withdrawals", "refunds", "disputes"])
-def test_a_page_is_read_from_indexes_in_their_order(harness, shop, name):
-    """Without a sort or a hash, the limit ends each scan; so the history's size does not matter."""
+def test_list_queries_use_ordered_index_scans_without_sorting_or_sequential_scans(harness, shop, name):
+    """
+    An ordered index scan stops at the page limit, so a page's cost does not grow with the shop's
+    history.
+    """
     plans = []
 
     def explain(_connection, cursor, statement, parameters, *_):

@@ -85,7 +85,7 @@ def test_sourcing_the_env_file_is_enough_to_run_commands(running: Running) -> No
     assert running.installation.env_file.stat().st_mode & 0o777 == 0o600
 
 
-def test_second_up_changes_nothing_that_runs(running: Running) -> None:
+def test_running_up_a_second_time_restarts_no_process(running: Running) -> None:
     def process_ids() -> dict[str, object]:
         processes = json.loads(running.installation.folders.state.read_text())["processes"]
         return {name: facts["pid"] for name, facts in processes.items()}
@@ -101,7 +101,7 @@ def test_no_secret_is_readable_by_others(running: Running) -> None:
     assert {path.stat().st_mode & 0o077 for path in secrets} == {0}
 
 
-def test_day_length_of_the_caller_is_stored_in_the_database(
+def test_up_stores_the_protection_day_length_from_its_environment_in_the_database(
     running: Running, blank_database_url: str
 ) -> None:
     with psycopg.connect(blank_database_url) as connection:
@@ -144,7 +144,7 @@ def test_stock_procfile_runs_under_honcho_without_a_bank_profile(running: Runnin
 
 
 def test_failed_up_reports_why_and_leaves_nothing_running(tmp_path: Path) -> None:
-    """Nothing listens on the database's port."""
+    """`up` fails here because nothing listens on the database and broker ports."""
     caller = {
         "PATH": os.environ["PATH"],
         "HOLDFAST_BROKER_URL": "amqp://127.0.0.1:1/",
@@ -159,7 +159,7 @@ def test_failed_up_reports_why_and_leaves_nothing_running(tmp_path: Path) -> Non
 
 
 def test_down_leaves_no_process(running: Running) -> None:
-    """Last in this file, because nothing runs after it."""
+    """This test must come last in the file, because it stops the installation that the tests share."""
     folders = running.installation.folders
     running.installation.down()
     assert [path for path in folders.run.glob("*.pid.json") if find_running(path)] == []

@@ -69,7 +69,10 @@ def test_database_refuses_a_wrong_password(blank_database_url: str) -> None:
 
 
 def test_committed_rows_survive_a_killed_server(private_postgres: PrivatePostgres) -> None:
-    """Development runs with the guarantees of production: what was committed is there after a crash."""
+    """
+    The development server has the same durability settings as production, so a crash loses no
+    commit.
+    """
     private_postgres.start()
     private_postgres.wait_until_ready()
     private_postgres.ensure_database("holdfast")
@@ -90,7 +93,10 @@ def test_committed_rows_survive_a_killed_server(private_postgres: PrivatePostgre
 def test_server_runs_in_a_private_folder_without_changing_its_permissions(
     private_postgres: PrivatePostgres,
 ) -> None:
-    """When root starts it, PostgreSQL runs as another user, who cannot traverse a checkout under /root."""
+    """
+    When started by root, PostgreSQL runs as the user `postgres`, who cannot enter a checkout under
+    /root.
+    """
     before = private_postgres.folder.parent.stat()
     private_postgres.start()
     private_postgres.wait_until_ready()

@@ -152,7 +152,7 @@ def test_another_sellers_card_refund_is_not_shown_as_a_freeze(harness, page_of):
     assert hold["frozen_for"] == []
 
 
-def test_a_disputed_order_is_frozen_while_it_awaits_its_transfer(harness, page_of):
+def test_unpaid_disputed_order_is_shown_as_frozen_by_its_dispute(harness, page_of):
     shop = HandlerShop(harness, currency="EUR")
     harness.send_buyer_requests(dispute_opened(shop.id, shop.order(50_00), dispute_id="d-1"))
     [hold] = page_of(shop.id)("holds", unpaid=True)["items"]
@@ -235,7 +235,7 @@ def test_deduction_shows_its_kind_and_order_but_not_the_operators_reason(harness
     assert "suspect" not in str(read("statement", **ALL_TIME))
 
 
-def test_a_refund_of_postage_and_a_reversed_repayment_have_their_kinds(harness, page_of):
+def test_postage_refund_and_recalled_debt_repayment_are_listed_as_deductions_by_kind(harness, page_of):
     shop = HandlerShop(harness, currency="EUR")
     harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop.id)
     shop.release(order := paid(shop, 108_00, fee=18_00))
@@ -253,7 +253,9 @@ def test_a_refund_of_postage_and_a_reversed_repayment_have_their_kinds(harness, 
 
 
 @pytest.mark.parametrize("postings_a_part", [0, 2, 1_000])
-def test_totals_equal_the_seller_report_for_any_chunk_size(harness, page_of, monkeypatch, postings_a_part):
+def test_statement_totals_equal_the_seller_report_for_any_page_size(
+    harness, page_of, monkeypatch, postings_a_part
+):
     monkeypatch.setattr(sales, "_POSTINGS_A_PART", postings_a_part)
     market = Market(harness)
     zone = ZoneInfo("Asia/Shanghai")

@@ -159,7 +159,7 @@ def test_a_seller_over_the_rate_limit_delays_no_other(market, ada, url):
         assert ben.post("/api/requests", json={}).status_code == 400
 
 
-def test_the_balance_and_its_holds_add_up(market, ada, monkeypatch):
+def test_overview_balances_agree_with_the_listed_holds(market, ada, monkeypatch):
     monkeypatch.setattr(store, "_PAGE_SIZE", 2)
     market.sell("ada", 10_000)
     market.set_terms("ada", minimum=500, holdback=2_000)
@@ -244,7 +244,7 @@ def test_statement_equals_its_csv_and_formulas_are_escaped(market, ada, monkeypa
     assert ada.get("/api/statement.csv", params=ALL_TIME).status_code == 413
 
 
-def test_a_lock_and_a_cooling_off_are_shown_with_their_ends(market, ada):
+def test_password_lock_and_account_cooling_off_are_shown_with_their_end_times(market, ada):
     market.sell("ada", 10_000)
     market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
     payout = read(ada, "payout", id=market.withdraw("ada", 100, destination_id="d-2"))["payout"]
@@ -261,7 +261,7 @@ def test_a_lock_and_a_cooling_off_are_shown_with_their_ends(market, ada):
     assert password["locked_until"] is not None
 
 
-def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
+def test_overview_shows_a_closed_bank_account_and_an_expired_password_reset(market, ada):
     market.sell("ada", 10_000)
     market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
     market.withdraw("ada", 100, bank=REJECTED)
@@ -334,7 +334,7 @@ def test_unpaid_payout_has_a_notice_until_the_seller_withdraws_again(market, ada
     assert notices(ada) == [("payout_rejected", "payout"), ("account_closed", "add_account")]
 
 
-def test_pending_request_replaces_the_notice_that_asked_for_it(market, ada):
+def test_no_account_notice_becomes_a_waiting_notice_while_a_new_account_is_checked(market, ada):
     harness = market.harness
     harness.send_seller_requests(market.platform.removes_destination("ada", "d-1"))
     assert notices(ada) == [("no_account", "add_account")]
@@ -379,7 +379,7 @@ def test_freeze_pause_minimum_holdback_and_debt_each_have_a_notice(market, ada):
     assert notices(ada)[2:] == [("debt", "statement")]
 
 
-def test_a_schedule_has_a_date_only_if_it_can_run(market, ada):
+def test_payout_schedule_shows_either_its_next_date_or_why_it_cannot_run(market, ada):
     harness = market.harness
 
     def after(change):

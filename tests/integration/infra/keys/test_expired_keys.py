@@ -46,7 +46,7 @@ def signed_hours_ago(engine, ingress, shop):
     [(3, 3, True), (1, 3, False), (3, 1, False)],
     ids=["may have arrived in time", "backdated", "signed after the expiry"],
 )
-def test_the_watermark_and_the_signature_must_both_precede_the_expiry(
+def test_expired_key_verifies_only_if_signing_time_and_queue_watermark_precede_its_expiry(
     engine, ingress, signed_hours_ago, *, watermark, signed, is_authentic
 ):
     processed_until(engine, watermark)
@@ -63,7 +63,9 @@ def test_a_revoked_key_verifies_nothing(engine, ingress, shop, signed_hours_ago)
     assert ingress.authenticate(signed_hours_ago(3)) == []
 
 
-def test_retried_message_keeps_its_arrival_time_and_others_cannot_use_it(engine, ingress, signed_hours_ago):
+def test_expired_key_still_verifies_a_deferred_message_but_no_newly_arrived_one(
+    engine, ingress, signed_hours_ago
+):
     processed_until(engine, 3)
     failed = signed_hours_ago(3)
     other = signed_hours_ago(3)

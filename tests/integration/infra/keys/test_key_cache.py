@@ -49,7 +49,10 @@ def test_revocation_takes_effect_when_the_cache_entry_is_a_second_old(
 def test_cache_lifetime_counts_from_the_start_of_a_slow_query(
     engine: Engine, clock: SteppedClock, monkeypatch: pytest.MonkeyPatch, shop: str, add: Callable[..., UUID]
 ) -> None:
-    """A key may have been revoked right after the query began."""
+    """
+    A key may be revoked just after the query begins. Counting from the query's end would keep that
+    key valid for too long.
+    """
     add()
     real = senders.find_senders
 
@@ -82,7 +85,10 @@ def test_known_sender_is_queried_once_a_second(
 def test_newly_registered_sender_is_found_immediately(
     engine: Engine, keys: KeyStore, shop: str, asked_before: str
 ) -> None:
-    """Its first message may follow at once, and a cached miss must not send that to quarantine."""
+    """
+    A new sender's first message may arrive at once. A cached "unknown sender" result would
+    quarantine that message.
+    """
     bank_id = f"bank-{uuid4().hex}"
     names = {"the same name": bank_id, "another name": "nobody", "a registered one": bank_id}
     assert keys.sender("bank", names[asked_before]) is None

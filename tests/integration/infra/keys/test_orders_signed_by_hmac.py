@@ -36,7 +36,9 @@ def resigned(order: Delivery, *, webhook_id: str = "", timestamp: object = None)
     return replace(order, headers=sign_v1(SECRET, webhook_id, signed_at, order.body))  # type: ignore[arg-type]
 
 
-def test_events_keep_their_order_whichever_scheme_signed_them(gate: Gate, shop: str) -> None:
+def test_batch_of_hmac_and_ed25519_signed_events_is_admitted_in_its_original_sequence(
+    gate: Gate, shop: str
+) -> None:
     other = gate.a_shop()
     key = Ed25519PrivateKey.generate()
     gate.add_key(other, key)
@@ -98,7 +100,7 @@ def test_order_signed_with_a_public_key_as_hmac_secret_is_refused(gate: Gate) ->
     assert gate.admits(order_from(shop, key.public_key().public_bytes_raw())) == 0
 
 
-def test_either_of_two_secrets_is_enough(gate: Gate, shop: str) -> None:
+def test_shop_with_two_hmac_secrets_can_sign_orders_with_either(gate: Gate, shop: str) -> None:
     newer = secrets.token_bytes(32)
     gate.add_key(shop, newer)
     for _ in range(2):

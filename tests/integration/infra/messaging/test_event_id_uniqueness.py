@@ -33,10 +33,10 @@ def transactions(harness: Harness, published: list[StoredEvent]) -> Transactions
     return Transactions(harness.engine, after_commit=collect, grace_seconds=2.0)
 
 
-def test_re_emitted_event_is_published_unchanged(
+def test_event_emitted_again_under_the_same_id_is_published_with_its_original_content(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
-    """This includes its time, although the second transaction runs later."""
+    """The event also keeps its original timestamp, although the second transaction runs later."""
     shop = harness.a_shop()
     event_id = new_id()
     transactions.run("tell", lambda work: work.emit_text(event_id, shop, "order.held", '{"n": 1}'))
@@ -62,7 +62,10 @@ def test_event_emitted_twice_in_one_transaction_is_published_once(
 def test_repeated_conflicting_duplicate_gets_the_same_rejection_event(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
-    """The contract promises the first answer again under its first id, so that a shop can compare them."""
+    """
+    The contract promises that a repeated request gets its original answer with the original event
+    id, so that a shop can recognise the repeat.
+    """
     shop = harness.a_shop()
     order = order_data()
     event = order_paid(shop, order)

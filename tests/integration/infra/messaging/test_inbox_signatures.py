@@ -86,7 +86,10 @@ def test_duplicate_stores_no_second_message_and_all_inbox_rows_verify(engine: En
 def test_audit_detects_tampering_with_messages_inbox_or_keys(
     engine: Engine, shop: str, forgery: str, fault: str
 ) -> None:
-    """So does a resumed audit, whose earlier run had verified everything before the tampering."""
+    """
+    A resumed audit also detects the tampering, even though its earlier run had already verified
+    those rows.
+    """
     with engine.connect() as connection:
         proven: dict[str, tuple[int, int]] = {}
         prove_inbox_in_portions(connection, {}, proven.update, events=1)
@@ -114,7 +117,7 @@ def test_interrupted_audit_resumes_where_it_stopped(engine: Engine, shop: str) -
     assert resumed == replace(whole, resumed=messages)
 
 
-def test_sealed_data_is_dropped_once_verified(
+def test_encrypted_request_data_is_deleted_only_after_its_signature_is_verified(
     engine: Engine, shop: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sealed = text(
@@ -139,7 +142,10 @@ def test_sealed_data_is_dropped_once_verified(
 
 
 def test_duplicate_event_id_in_one_message_passes_the_audit(engine: Engine, shop: str) -> None:
-    """Otherwise one such batch would fail every audit, and its sealed data would never be dropped."""
+    """
+    Otherwise a message that repeats an event id would fail every audit, and its encrypted data
+    would never be deleted.
+    """
     harness = Harness(engine)
     events = [order_paid(shop, order_data(order_id=id_), event_id="twice") for id_ in ("o-7", "o-8")]
     harness.send_orders(*in_one_message(*events))
@@ -149,7 +155,7 @@ def test_duplicate_event_id_in_one_message_passes_the_audit(engine: Engine, shop
 
 
 def test_expired_sealing_key_is_destroyed_once_no_request_needs_it(engine: Engine, shop: str) -> None:
-    """A later backup must not be able to decrypt earlier sealed requests."""
+    """A backup taken afterwards must contain no key that can decrypt earlier seller requests."""
     harness = Harness(engine)
     platform = harness.platform(shop)
     harness.book_seller_requests(platform.enrols("waits"))

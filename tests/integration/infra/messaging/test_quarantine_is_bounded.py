@@ -146,7 +146,9 @@ def test_unsigned_messages_use_the_quota_of_their_broker_user(
     assert stored_by_sender(quarantine_engine) == {"": 3, "users/shop.acme": 1}
 
 
-def test_unvalidated_messages_are_also_counted_by_broker_user(quarantine_engine: Engine) -> None:
+def test_unroutable_message_counts_against_its_broker_user_not_its_claimed_sender(
+    quarantine_engine: Engine,
+) -> None:
     unrouted = delivery_from_wire(
         QUARANTINE_QUEUE,
         "holdfast.inbound",
@@ -217,7 +219,10 @@ def test_duplicate_uses_no_quota_and_discarding_frees_quota(quarantine_engine: E
 
 
 def test_dead_letters_are_stored_regardless_of_quotas(quarantine_engine: Engine) -> None:
-    """They are authenticated events or our own commands, and money may depend on them."""
+    """
+    Dead letters are authenticated events or Holdfast's own commands, so dropping one could lose
+    money.
+    """
     letters = [
         Delivery("payment.intake.XQ", "holdfast.inbound", "order.paid", f"{number}".encode())
         for number in range(20)

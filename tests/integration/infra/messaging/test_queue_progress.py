@@ -40,7 +40,7 @@ def report(connection, probe, *, subscribed_seconds_ago=1000, consumer=None):
     return find_processed_until(connection, ["q"])
 
 
-def test_watermark_waits_for_every_counted_consumer(connection):
+def test_watermark_advances_only_after_every_consumer_has_reported_the_probe(connection):
     probe = observed(connection, 100, consumers=2)
     consumer = uuid4()
     assert report(connection, probe, consumer=consumer) == NEVER
@@ -48,7 +48,7 @@ def test_watermark_waits_for_every_counted_consumer(connection):
     assert report(connection, probe) == probe.observed_from
 
 
-def test_report_of_a_later_subscriber_does_not_advance_the_watermark(connection):
+def test_report_from_a_consumer_that_subscribed_after_the_probe_does_not_advance_the_watermark(connection):
     probe = observed(connection, 100, consumers=2)
     report(connection, probe)
     assert report(connection, probe, subscribed_seconds_ago=50) == NEVER
@@ -84,7 +84,7 @@ def lease(connection, *, acquired_seconds_ago=1000, expired_seconds_ago=-100):
     return consumer
 
 
-def test_crashed_consumer_is_awaited_only_until_its_lease_expires(connection):
+def test_watermark_waits_for_a_crashed_consumer_only_until_its_lease_expires(connection):
     alive = lease(connection)
     _crashed = lease(connection, expired_seconds_ago=50)
     before = observed(connection, 60, consumers=2)
@@ -93,7 +93,7 @@ def test_crashed_consumer_is_awaited_only_until_its_lease_expires(connection):
     assert report(connection, after, consumer=alive) == after.observed_from
 
 
-def test_a_hung_consumer_that_renews_its_lease_is_awaited(connection):
+def test_watermark_waits_for_a_hung_consumer_whose_lease_is_still_valid(connection):
     alive = lease(connection)
     hung = lease(connection)
     probe = observed(connection, 10, consumers=3)
@@ -108,7 +108,9 @@ def test_leases_are_ignored_until_every_consumer_had_time_to_renew(connection):
 
 
 @pytest.mark.parametrize(("old_one", "holders"), [("overlaps", {"q": 1}), ("expired", {}), ("lost", {})])
-def test_leases_stay_usable_after_a_consumer_replacement_but_not_a_gap(connection, old_one, holders):
+def test_leases_count_after_a_consumer_is_replaced_only_if_old_and_new_overlapped(
+    connection, old_one, holders
+):
     old = lease(connection, expired_seconds_ago=1 if old_one == "expired" else -100)
     if old_one == "lost":
         connection.execute(text("DELETE FROM consumer_leases"))
@@ -117,13 +119,13 @@ def test_leases_stay_usable_after_a_consumer_replacement_but_not_a_gap(connectio
     assert count_lease_holders(connection, 140) == holders
 
 
-def test_leases_are_ignored_while_an_earlier_release_may_consume(connection):
+def test_leases_are_ignored_while_an_older_version_may_still_be_consuming(connection):
     alive = lease(connection)
     connection.execute(text("UPDATE deployment SET oldest_code = '0058'"))
     assert report(connection, observed(connection, 10, consumers=2), consumer=alive) == NEVER
 
 
-def test_deleting_an_expired_lease_does_not_complete_an_earlier_observation(connection):
+def test_deleting_an_expired_lease_does_not_advance_the_watermark_to_an_older_probe(connection):
     alive = lease(connection, acquired_seconds_ago=9000)
     lease(connection, acquired_seconds_ago=9000, expired_seconds_ago=4000)
     report(connection, observed(connection, 5000, consumers=2), consumer=alive, subscribed_seconds_ago=9000)
@@ -148,7 +150,7 @@ def test_backlog_probe_waits_for_every_lease_holder_including_later_ones(connect
     assert report(connection, probe, consumer=later, subscribed_seconds_ago=5) == probe.observed_from
 
 
-def test_shorter_requeue_time_shortens_the_lease_and_its_warm_up(connection):
+def test_shorter_requeue_time_shortens_leases_and_the_wait_before_they_count(connection):
     consumer = lease(connection, acquired_seconds_ago=50)
     assert count_lease_holders(connection, 140) == {}
     assert count_lease_holders(connection, 25) == {"q": 1}

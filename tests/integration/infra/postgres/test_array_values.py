@@ -83,12 +83,15 @@ _ZONES = st.one_of(st.sampled_from([UTC, ZoneInfo("UTC")]), _OFFSETS)
 def test_timestamps_keep_their_instant_in_any_time_zone(
     connection: Connection, times: list[datetime]
 ) -> None:
-    """Includes UTC offsets that are not whole minutes, as in historical zones."""
+    """The generated values include historical UTC offsets that are not whole minutes."""
     assert round_trip(connection, "timestamptz", array_of(times)) == times
 
 
 @pytest.mark.parametrize("values", [[1, True], [1, "1"], [object()], [1.5, 1]])
 def test_mixed_or_unsupported_element_types_are_refused(values: list[object]) -> None:
-    """`True` is an `int`; a flag must never become an amount."""
+    """
+    In Python, `True` is an `int`, so a boolean in a list of integers could otherwise be stored as
+    an amount.
+    """
     with pytest.raises(TypeError):
         array_of(values)

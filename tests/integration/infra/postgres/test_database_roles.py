@@ -398,10 +398,13 @@ def test_staff_cannot_read_password_requests_even_before_logins_are_enforced(dat
     databases.drop(name)
 
 
-def test_new_write_rights_are_granted_by_column_until_finalization(
+def test_new_write_privileges_are_granted_per_column_until_the_upgrade_is_finalized(
     databases: Any, migrated_template: str
 ) -> None:
-    """In production, the previous release's workers refuse to start with an unknown whole-table right."""
+    """
+    In production, workers of the previous version refuse to start if their role has a table-wide
+    privilege that they do not expect.
+    """
     name = databases.create(template=migrated_template)
     url = databases.url(name)
     role = role_name("payout")
@@ -472,7 +475,7 @@ def test_user_who_may_not_create_roles_gets_an_error(
         engine.dispose()
 
 
-def test_non_owner_gets_an_error_and_grants_nothing(granted_url: str) -> None:
+def test_granting_roles_fails_for_a_user_who_does_not_own_the_tables(granted_url: str) -> None:
     engine = create_engine("postgresql+psycopg://" + granted_url.split("://", 1)[1])
     try:
         with engine.begin() as connection:

@@ -23,7 +23,9 @@ def pairs(draw: st.DrawFn) -> tuple[str, str]:
 @settings(max_examples=100, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(drawn=st.lists(pairs(), min_size=1, max_size=20))
 @example(drawn=[("anna", " ANNA "), ("anna", "ben"), ("Zoë", "zoë")])
-def test_names_equal_in_sql_are_also_equal_in_python(engine: Engine, drawn: list[tuple[str, str]]) -> None:
+def test_operator_names_that_sql_treats_as_one_person_also_match_in_python(
+    engine: Engine, drawn: list[tuple[str, str]]
+) -> None:
     with engine.connect() as connection:
         judged = connection.execute(
             text(f"""

@@ -21,7 +21,7 @@ VALUE = "the-account-of-a-seller"
         ("SELECT CAST(CAST(:value AS text) AS jsonb)", "22P02 InvalidTextRepresentation"),
     ],
 )
-def test_a_traceback_names_the_failure_without_the_value(
+def test_database_error_traceback_names_the_failure_but_omits_the_offending_value(
     engine: Engine, statement: str, expected: str
 ) -> None:
     def fail() -> None:

@@ -163,7 +163,7 @@ def test_a_login_without_special_rights_sees_other_logins_processes(cli, databas
     assert found == [("escrow", logins["escrow"], None), ("query", logins["escrow"], head_revision())]
 
 
-def test_revisions_are_visible_through_a_pooler_until_the_client_disconnects(
+def test_process_schema_revisions_are_visible_through_a_pooler_until_the_process_disconnects(
     cli, database_url, engine, tmp_path
 ):
     def seen():

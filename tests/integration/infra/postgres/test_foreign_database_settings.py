@@ -112,7 +112,10 @@ def assert_an_order_is_released(engine):
 
 
 def test_order_is_released_despite_unusual_database_session_defaults(blank_database_url: str) -> None:
-    """Every session sets what the code relies on, including those of the migrations."""
+    """
+    Every session, including a migration's, overrides the database defaults that Holdfast depends
+    on.
+    """
     with psycopg.connect(blank_database_url) as connection:
         knows_it = connection.info.server_version >= 170_000
     foreign = FOREIGN | ({"transaction_timeout": "100"} if knows_it else {})
@@ -138,7 +141,10 @@ def test_synchronous_commit_is_raised_to_on_but_never_lowered(database_url: str)
 
 
 def test_read_only_database_default_is_not_overridden(database_url: str) -> None:
-    """An administrator may set it to fence a server, or to keep a disk from filling."""
+    """
+    An administrator may make the database read-only to fence a server or to keep its disk from
+    filling.
+    """
     with (
         altered(
             database_url,
@@ -154,10 +160,13 @@ def test_read_only_database_default_is_not_overridden(database_url: str) -> None
 
 
 @pytest.mark.parametrize("is_unit_of_work", [False, True], ids=["transaction", "unit of work"])
-def test_read_only_database_is_an_outage_even_after_a_snapshot_transaction(
+def test_write_to_a_read_only_database_counts_as_an_outage_after_a_snapshot_read(
     database_url: str, *, is_unit_of_work: bool
 ) -> None:
-    """A console page takes such a snapshot, and its session then returns to the pool."""
+    """
+    A console page reads in a read-only snapshot transaction. When its session returns to the pool,
+    the database's read-only default must still apply.
+    """
     with (
         altered(
             database_url,
@@ -348,7 +357,7 @@ def test_permanent_error_ends_a_process_with_a_clear_message(
 
 
 def test_wrong_database_password_is_not_treated_as_a_permanent_error(database_url: str) -> None:
-    """The fix may be on the server's side, as during a password rotation."""
+    """A rejected password can become valid without a restart, for example during a password rotation."""
     user, _, rest = database_url.partition("://")[2].partition(":")
     url = f"postgresql://{user}:wrong@{rest.partition('@')[2]}"
     with database_engine(url) as engine, pytest.raises(DBAPIError, match="password authentication failed"):

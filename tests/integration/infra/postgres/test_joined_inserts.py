@@ -5,7 +5,7 @@ from sqlalchemy import Column, Engine, Integer, MetaData, Table, text
 from infra.postgres.bulk import JoinedInserts, insert_unless_known
 
 
-def test_joined_inserts_run_in_the_order_of_addition(engine: Engine) -> None:
+def test_inserts_combined_into_one_statement_run_in_the_order_they_were_added(engine: Engine) -> None:
     joined = JoinedInserts()
     with engine.connect() as connection:
         connection.execute(text("CREATE TEMPORARY SEQUENCE turns"))

@@ -84,7 +84,7 @@ def sessions(shared_url):
         yield own, sibling, neighbour
 
 
-def test_named_schema_equals_public_except_for_names_and_lock_numbers(shared_url):
+def test_custom_schema_has_the_same_objects_as_public_except_names_and_lock_ids(shared_url):
     def renamed(definition):
         for old, new in (
             (r"\bpublic\b", f'"{NAMED}"'),
@@ -103,7 +103,7 @@ def test_named_schema_equals_public_except_for_names_and_lock_numbers(shared_url
     assert len(found) == len(expected)
 
 
-def test_every_lock_in_a_function_uses_the_schemas_own_number(shared_url):
+def test_sql_functions_use_only_their_own_schemas_advisory_lock_ids(shared_url):
     calls = re.findall(r"advisory_\w+\((.*?)\)", "".join(objects_in(shared_url, NAMED)))
     assert calls
     assert set(calls) <= {str(lock_number(lock, NAMED)) for lock in AdvisoryLock}
@@ -127,7 +127,10 @@ def test_advisory_lock_blocks_only_sessions_of_the_same_installation(sessions):
 
 
 def test_connected_processes_are_attributed_to_their_own_installation(shared_url, sessions):
-    """A session of the owner from a release before 0.8 could belong to either, and so counts for both."""
+    """
+    A process older than version 0.8 that connects as the database owner cannot be attributed, so
+    both installations list it as ambiguous.
+    """
     own, _, neighbour = sessions
     login = f"a_{secrets.token_hex(4)}"
     password = secrets.token_hex(8)
@@ -204,7 +207,7 @@ def copy_of(databases):
         databases.drop(name)
 
 
-def test_migrate_does_not_silently_ignore_a_search_path(run, copy_of, template_in):
+def test_custom_search_path_fails_a_first_migration_and_warns_on_an_upgrade(run, copy_of, template_in):
     def with_search_path(url):
         return f"{url}{'&' if '?' in url else '?'}options=-csearch_path%3Descrow"
 
@@ -289,7 +292,7 @@ def test_doctor_warns_of_a_login_that_reaches_two_databases(run, copy_of, shared
             owner.execute(f"DROP ROLE {login}")
 
 
-def test_login_name_containing_a_schema_name_is_not_translated(shared_url):
+def test_login_name_containing_public_is_created_unchanged_in_a_custom_schema(shared_url):
     login = "ada@public.example"
     with database_engine(shared_url, database_schema=NAMED) as engine, engine.connect() as connection:
         create_login(connection, login, secrets.token_hex(8))

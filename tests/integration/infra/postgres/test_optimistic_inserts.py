@@ -96,7 +96,10 @@ def test_check_violation_is_not_retried(harness: Harness) -> None:
 
 
 def test_two_workers_racing_on_one_order_book_it_once(harness: Harness) -> None:
-    """Both insert optimistically. One waits for the other's commit, finds a duplicate, and answers alike."""
+    """
+    Both workers insert without a prior lookup. The second waits for the first to commit, finds the
+    duplicate, and emits the same event.
+    """
     shop = harness.a_shop()
     event = order_paid(shop, order_data())
     met_at_a_lock(
@@ -117,7 +120,7 @@ def test_two_workers_racing_on_one_order_book_it_once(harness: Harness) -> None:
     [["a", "a", "a"], ["a", "b", "a"], ["'; --", "'; --", "'; --"]],
     ids=["equal", "mixed", "hostile"],
 )
-def test_equal_and_mixed_column_values_are_inserted_correctly(
+def test_bulk_insert_stores_each_rows_values_whether_a_column_is_constant_or_varies(
     harness: Harness, types: list[str], *, optimistic: bool
 ) -> None:
     shop = harness.a_shop()

@@ -66,7 +66,7 @@ def test_query_sent_with_begin_is_part_of_the_transaction(database_url: str) -> 
             assert connection.scalar(setting) == "on"
 
 
-def test_only_a_transactions_first_query_has_the_ping_deadline(database_url: str) -> None:
+def test_only_a_transactions_first_query_uses_the_short_liveness_timeout(database_url: str) -> None:
     deadlines = []
 
     def note(_connection, cursor, *_):

@@ -40,7 +40,7 @@ def test_orders_are_released_through_a_session_mode_pooler(session_pooled: str) 
         assert find_violations(engine) == {}
 
 
-def test_each_session_of_a_pooler_has_our_settings(session_pooled: str) -> None:
+def test_every_session_through_a_pooler_gets_holdfasts_timeouts_and_time_zone(session_pooled: str) -> None:
     """A pooler may silently drop `options`, which would leave the session without timeouts."""
     with database_engine(session_pooled) as engine, ExitStack() as leaving:
         for _ in range(5):
@@ -111,7 +111,10 @@ def test_a_pooler_that_shares_sessions_is_refused(
 def test_session_mode_pooler_with_one_server_connection_is_accepted(
     database_url: str, tmp_path: Path
 ) -> None:
-    """The check's second connection has to wait while ours is served, which shows that ours is not shared."""
+    """
+    The pooler check opens a second connection. That connection has to wait for the first, which
+    shows that the pooler does not share sessions.
+    """
     with (
         pgbouncer(database_url, tmp_path, default_pool_size="1") as url,
         database_engine(url) as engine,
@@ -142,7 +145,10 @@ def test_workers_and_commands_explain_how_to_configure_the_pooler(
 
 
 def test_startup_parameter_refused_by_the_pooler_is_reported(session_pooled: str) -> None:
-    """PgBouncer refuses `options` by default. Holdfast sends it none, so they come from the URL."""
+    """
+    PgBouncer refuses the `options` startup parameter by default. Holdfast never sets it, so it can
+    only come from the configured URL.
+    """
     url = session_pooled + "?options=-c%20work_mem%3D8MB"
     with database_engine(url) as engine, pytest.raises(WrongDeployment, match="startup parameter `options`"):
         check_deployment(engine, settings_for(url))

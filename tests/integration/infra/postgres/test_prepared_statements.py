@@ -30,7 +30,7 @@ def is_prepared(worker):
         return READ.text in connection.scalars(text("SELECT statement FROM pg_prepared_statements")).all()
 
 
-def test_a_rollback_undoes_the_writes_and_keeps_the_statements(worker):
+def test_rollback_undoes_writes_but_keeps_prepared_statements(worker):
     with worker.connect() as connection:
         connection.execute(text("INSERT INTO notes VALUES (2)"))
     assert is_prepared(worker)
@@ -38,7 +38,7 @@ def test_a_rollback_undoes_the_writes_and_keeps_the_statements(worker):
         assert connection.execute(READ).all() == [(1,)]
 
 
-def test_a_failed_transaction_drops_the_statements(worker):
+def test_failed_transaction_discards_prepared_statements(worker):
     with pytest.raises(DBAPIError), worker.connect() as connection:
         connection.execute(text("SELECT 1 / 0"))
     assert not is_prepared(worker)

@@ -123,9 +123,8 @@ def test_database_counts_as_recovered_only_when_it_accepts_writes(pair: Postgres
 
 def test_recovery_probe_keeps_waiting_while_the_disk_is_full(pair: PostgresPair) -> None:
     """
-    Real work needs disk space, so the probe must need some too.
-
-    PostgreSQL raises 53100 when a table cannot grow. Here a trigger raises it for any row above one page.
+    The probe writes a large row, because a small write can still succeed on a full disk. A trigger
+    simulates the full disk by raising error 53100 for any row larger than one page.
     """
     with an_engine(pair) as engine, ThreadPoolExecutor(1) as waiting:
         full = """
@@ -197,7 +196,7 @@ def test_doctor_tries_a_write_and_rolls_it_back(pair: PostgresPair) -> None:
 def test_commit_keeps_waiting_for_a_frozen_synchronous_standby(
     pair: PostgresPair, short_deadlines: None
 ) -> None:
-    """The primary is alive, and rightly does not confirm a commit that only it has stored."""
+    """The primary is healthy, but must not confirm a commit until the standby has stored it too."""
     pair.make_synchronous()
     with an_engine(pair, commit=60.0) as engine, ThreadPoolExecutor(1) as committing:
         engine.connect().close()

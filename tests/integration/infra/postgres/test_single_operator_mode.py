@@ -39,7 +39,7 @@ def test_production_database_always_refuses_one_operator_mode(url):
         )
 
 
-def test_one_operator_flag_is_repeatable_but_ignored_after_a_second_joins(url):
+def test_one_operator_flag_is_idempotent_and_ignored_once_a_second_operator_exists(url):
     settings = settings_of(url, Environment.DEVELOPMENT)
     with database_engine(url) as engine:
 

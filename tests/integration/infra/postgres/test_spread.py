@@ -12,7 +12,7 @@ def _count(connection: Connection) -> int:
     return int(connection.execute(text("SELECT count(*) FROM sweep_marks")).scalar_one())
 
 
-def test_all_connections_share_the_first_ones_snapshot(engine: Engine) -> None:
+def test_parallel_queries_all_see_the_snapshot_of_the_original_connection(engine: Engine) -> None:
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
         before = _count(connection)
         with engine.begin() as another:

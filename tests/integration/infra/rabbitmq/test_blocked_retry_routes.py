@@ -184,7 +184,10 @@ def test_a_full_dead_letter_queue_stops_its_own_queue_only(
 
 
 def test_a_missing_retry_exchange_stops_its_own_queue_only(url: str) -> None:
-    """The first retry waits 1 to 2 seconds: it enters the ladder at its lowest rung."""
+    """
+    The test deletes the exchange for the shortest delay, which a first retry (1 to 2 seconds) has
+    to use.
+    """
     stuck = failing_with(TryLater)
     healthy = Recorder()
     with amqp(url) as channel:

@@ -88,7 +88,7 @@ def _hanging_first(
     return hang_first
 
 
-def test_next_batch_grows_while_one_runs_even_with_a_free_thread(
+def test_partial_batch_waits_for_the_running_batch_even_if_a_thread_is_free(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
@@ -108,10 +108,13 @@ def test_next_batch_grows_while_one_runs_even_with_a_free_thread(
     assert sizes == [1, 40, 20]
 
 
-def test_next_batch_keeps_growing_when_one_of_two_long_batches_ends(
+def test_partial_batch_keeps_waiting_for_messages_when_one_of_two_slow_batches_ends(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In a backlog each ack admits more messages, and the first few must not become a batch of their own."""
+    """
+    With a backlog, each acknowledgement makes the broker deliver more messages. The first few to
+    arrive must not be handled as a small batch of their own.
+    """
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
     leave = {b"first": threading.Event(), b"second": threading.Event()}
     sizes = list[int]()
@@ -141,7 +144,10 @@ def test_next_batch_keeps_growing_when_one_of_two_long_batches_ends(
 def test_other_command_type_does_not_wait_for_a_batch_to_grow(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One command of each type waits behind a running batch, and they could never share a batch."""
+    """
+    Commands of different types never share a batch, so waiting for more messages would gain
+    nothing.
+    """
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
     entered = threading.Event()
     leave = threading.Event()
@@ -175,7 +181,10 @@ def test_slow_batch_does_not_delay_later_messages(url: str) -> None:
 
 
 def test_normal_queue_overtakes_the_backlog_of_a_low_priority_queue(url: str) -> None:
-    """Releases come by the million; a new order waits for one batch of them at most."""
+    """
+    Millions of escrow releases can be queued at once. A new order must wait for at most one batch
+    of them.
+    """
     may_end = threading.Semaphore(0)
     begun: list[str] = []
 
@@ -216,7 +225,7 @@ def test_low_priority_backlog_stays_in_the_broker_for_other_processes(url: str) 
         wait_until(lambda: depth(url, "escrow.hold") == 0)
 
 
-def test_gathering_delays_neither_the_first_message_nor_a_full_batch(url: str) -> None:
+def test_minimum_batch_interval_delays_neither_the_first_message_nor_a_full_batch(url: str) -> None:
     sizes: list[int] = []
     harness = WorkerHarness(url, threads=2, batch_bound=3, prefetch_batches=2)
     harness.broker.gather("escrow.hold", 3_600)
@@ -231,7 +240,7 @@ def test_gathering_delays_neither_the_first_message_nor_a_full_batch(url: str) -
     assert sizes == [1, 3]
 
 
-def test_gathering_starts_after_the_first_batches_and_skips_a_backlog(url: str) -> None:
+def test_minimum_batch_interval_does_not_apply_to_initial_batches_or_a_backlog(url: str) -> None:
     sizes: list[int] = []
     harness = WorkerHarness(url, threads=2, batch_bound=100)
     harness.broker.limit_prefetch("escrow.hold", 4)

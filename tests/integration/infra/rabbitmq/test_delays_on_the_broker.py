@@ -55,7 +55,10 @@ def test_command_delayed_by_a_protection_period_arrives_with_its_attempt_count(u
 
 
 def test_delay_queue_does_not_jam_when_a_target_queue_is_missing(url: str) -> None:
-    """Without an alternate exchange, a hundred unroutable messages would block all others in it."""
+    """
+    Without an alternate exchange, about a hundred unroutable messages would block every other
+    message in the delay queue.
+    """
     publisher = Publisher(url)
     strays = [command_message("no.such.queue", "x", b"{}", delay_ms=1000) for _ in range(300)]
     assert set(publisher.publish(strays)) == {PublishOutcome.CONFIRMED}

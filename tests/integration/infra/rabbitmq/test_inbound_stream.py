@@ -120,7 +120,10 @@ def test_end_markers_are_not_returned_as_messages(url: str) -> None:
 
 
 def test_stream_end_is_found_while_messages_keep_arriving(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reading must begin at the end marker. Behind it, the search would last as long as messages arrive."""
+    """
+    The search must start at the end marker that it has just written. If it started after the
+    marker, it would keep reading for as long as messages arrive.
+    """
     write_fence = kept_inbound._write_fence
 
     def followed_by_others(channel: Any) -> str:
@@ -145,7 +148,10 @@ def test_unknown_event_type_is_quarantined_and_not_retained(url: str) -> None:
 
 
 def test_message_without_its_work_queue_is_both_quarantined_and_retained(url: str) -> None:
-    """The stream's binding must not make the message count as routed."""
+    """
+    The copy in the stream must not make the broker treat the message as routed, or it would never
+    reach quarantine.
+    """
     connection = pika.BlockingConnection(pika.URLParameters(url))
     connection.channel().queue_delete("payment.intake")
     connection.close()
@@ -198,7 +204,7 @@ def test_an_oversized_body_is_read_truncated(url: str) -> None:
     assert len(large) < 5_000
 
 
-def test_millisecond_timestamp_header_does_not_hide_the_offset(url: str) -> None:
+def test_stream_offset_is_read_despite_an_out_of_range_timestamp_header(url: str) -> None:
     class Milliseconds(datetime):
         def utctimetuple(self) -> time.struct_time:
             return time.struct_time((1970, 1, 20_800_000, 0, 0, 0, 0, 1, 0))

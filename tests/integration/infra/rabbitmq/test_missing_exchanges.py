@@ -75,7 +75,7 @@ def test_missing_exchange_is_reported_without_closing_the_connection(publisher: 
     assert depth(url, "escrow.hold") == 3
 
 
-def test_missing_exchange_is_cached_for_some_seconds(url: str) -> None:
+def test_publishes_to_a_known_missing_exchange_fail_without_contacting_the_broker(url: str) -> None:
     with Cable(url) as cable:
         publisher = Publisher(cable.url)
         assert publisher.publish([TO_TEST_EXCHANGE]) == [MISSING]
@@ -100,7 +100,10 @@ def test_failed_publishes_are_counted_by_exchange_and_outcome(publisher: Publish
 def test_missing_exchange_neither_delays_nor_duplicates_other_messages(
     publisher: Publisher, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """If each publish to it closed the connection, other messages in flight would be published again."""
+    """
+    If a publish to the missing exchange closed the connection, other messages in flight would be
+    published twice.
+    """
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.0)
     stop = threading.Event()
     astray: set[PublishOutcome] = set()
@@ -125,7 +128,7 @@ def test_missing_exchange_neither_delays_nor_duplicates_other_messages(
     assert sorted(waits)[100] < 0.2
 
 
-def test_deleted_exchange_gives_unknown_then_missing_and_recovers_when_redeclared(
+def test_publishes_to_a_deleted_exchange_return_unknown_then_missing_until_it_is_redeclared(
     publisher: Publisher, url: str, exchange: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.3)

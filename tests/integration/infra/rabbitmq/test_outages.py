@@ -127,7 +127,10 @@ def test_message_that_breaks_the_database_session_is_eventually_dead_lettered(
 def test_partial_outage_counts_no_attempt_and_blocks_no_other_message(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As when a privilege on one table is missing: the database accepts writes, but not these messages'."""
+    """
+    The database is up but refuses some messages' writes, as when a privilege on one table is
+    missing.
+    """
     monkeypatch.setattr("infra.rabbitmq.batches.FIRST_BACK_OFF_SECONDS", 0.001)
     monkeypatch.setattr("infra.rabbitmq.batches.POSTPONED_SECONDS", 1)
     revoked = threading.Event()
@@ -153,7 +156,10 @@ def test_partial_outage_counts_no_attempt_and_blocks_no_other_message(
 def test_long_outage_counts_no_attempt_and_dead_letters_nothing(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The outage outlasts the retry limit for a message that breaks sessions, but is confirmed each time."""
+    """
+    The batch fails more often than a message that breaks database sessions is allowed to. Each
+    failure is confirmed as a real outage, so none counts against the messages.
+    """
     monkeypatch.setattr("infra.rabbitmq.batches.FIRST_BACK_OFF_SECONDS", 0.001)
     monkeypatch.setattr("infra.rabbitmq.batches.MAX_BACK_OFF_SECONDS", 0.001)
     tried: list[int] = []
@@ -174,7 +180,7 @@ def test_long_outage_counts_no_attempt_and_dead_letters_nothing(
 
 
 def test_message_is_not_acknowledged_if_its_retry_cannot_be_published(url: str) -> None:
-    """Stock Dramatiq logs the failed publish and acknowledges: the message is gone."""
+    """Stock Dramatiq would log the failed publish and acknowledge the message, which loses it."""
     with Cable(url) as cable:
         recorder = Recorder(lambda _deliveries: (_ for _ in ()).throw(TryLater))
         harness = WorkerHarness(url, publisher_url=cable.url, publish_timeout_s=0.2)
@@ -202,10 +208,9 @@ def test_consumer_reconnects_after_its_connection_breaks(url: str) -> None:
 
 def test_late_ack_after_a_reconnect_does_not_settle_another_delivery(url: str) -> None:
     """
-    On the new channel, the old tag belongs to another delivery.
-
-    The connection breaks while a message is being handled. It is redelivered on the new channel, again with
-    tag 1. The late ack of the first delivery must not settle the second.
+    The connection breaks while a message is being handled, and the message is redelivered on a new
+    channel with the same delivery tag. The first delivery's late ack must not acknowledge the
+    second.
     """
     entered = threading.Event()
     leave = threading.Event()
@@ -287,7 +292,10 @@ def test_dying_handler_thread_acknowledges_nothing_and_fails_the_process(url: st
 
 
 def test_rejection_by_middleware_requeues_the_message_and_fails_the_process(url: str) -> None:
-    """Middleware may call `fail()`; stock Dramatiq then sends the message to its dead letters, for 7 days."""
+    """
+    When middleware calls `fail()`, stock Dramatiq dead-letters the message and deletes it after 7
+    days.
+    """
 
     class Rejecting(Middleware):
         def before_process_message(self, _broker: Any, message: MessageProxy) -> None:
@@ -315,7 +323,10 @@ def _die_while_holding(url: str, messages: int) -> None:
 
 
 def test_often_redelivered_messages_are_prefetched_one_at_a_time(url: str) -> None:
-    """The broker counts every redelivery, so a worker that dies with 512 messages raises all their counts."""
+    """
+    A worker crash raises the delivery count of every prefetched message. Prefetching one at a time
+    keeps healthy messages from reaching the delivery limit.
+    """
     send_commands(url, *BODIES)
     for _ in range(session_module.SUSPECT_DELIVERY_COUNT):
         _die_while_holding(url, 40)
@@ -354,7 +365,7 @@ def test_close_that_times_out_cuts_the_socket_and_frees_its_messages(
     wait_until(lambda: depth(url, "escrow.hold") == len(BODIES))
 
 
-def test_a_session_holds_messages_only_while_it_can_store_its_lease(url, monkeypatch):
+def test_consumer_that_cannot_store_its_lease_leaves_its_messages_in_the_queue(url, monkeypatch):
     send_commands(url, *BODIES)
     with pytest.raises(TimeoutError, match="lease"):
         session_module.Session(url, "escrow.hold", prefetch=10, lease=leases.ConsumerLease(lambda _id: False))
@@ -376,7 +387,10 @@ def test_a_session_holds_messages_only_while_it_can_store_its_lease(url, monkeyp
 def test_message_that_kills_every_worker_is_dead_lettered_alone(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With stock settings it loops for ever (RabbitMQ 3), or is dropped with its neighbours (RabbitMQ 4)."""
+    """
+    With stock settings, such a message is redelivered for ever (RabbitMQ 3) or dropped together
+    with the messages prefetched with it (RabbitMQ 4).
+    """
     limit = session_module.SUSPECT_DELIVERY_COUNT + 5
     arguments = {**topology.work_queue_arguments("escrow.hold"), "x-delivery-limit": limit}
     with amqp(url) as channel:

@@ -175,10 +175,13 @@ def test_policy_overridden_by_a_higher_priority_is_not_reported(
     assert policy_findings() == {}
 
 
-def test_reported_policy_really_drops_repeatedly_requeued_messages(
+def test_delivery_limit_policy_drops_a_repeatedly_requeued_message_and_is_reported(
     set_policy: SetPolicy, policy_findings: Callable[[], dict[str, str]], broker_with_shop: str
 ) -> None:
-    """The broker applies the lower of the queue's and the policy's limit, which is why it is reported."""
+    """
+    The broker applies the lower of the queue's and the policy's delivery limit, so a policy can
+    make the queue lose messages.
+    """
     set_policy("^events[.]acme$", {"delivery-limit": 2})
     send(broker_with_shop, "holdfast.events", "acme.order.funded", b"precious")
     with amqp(broker_with_shop) as channel:

@@ -41,8 +41,11 @@ def fast_renewal(monkeypatch):
     monkeypatch.setattr(leases, "_RETRY_SECONDS", 0)
 
 
-def test_consumer_keeps_reporting_probes_after_widening_with_a_delivery_in_flight(url):
-    """A killed node's probes return to the queue, where the reconnecting consumers find them."""
+def test_consumer_keeps_reporting_probes_after_raising_its_prefetch_with_a_delivery_in_flight(url):
+    """
+    The test starts with redelivered probes, as consumers find them when they reconnect after a
+    broker node is killed.
+    """
     send_probes(url, consumers=1, count=5)
     with amqp(url) as channel:
         for _ in range(5):
@@ -70,7 +73,7 @@ def test_backlog_probe_does_not_overtake_messages_of_any_priority(url):
 
 
 @pytest.mark.usefixtures("fast_renewal")
-def test_an_idle_consumer_renews_its_lease_only_after_a_round_trip(url, monkeypatch):
+def test_idle_consumer_stops_renewing_its_lease_when_the_broker_stops_answering(url, monkeypatch):
     stored = []
     lease = leases.ConsumerLease(lambda _id: stored.append(time.monotonic()) or True)
     with Cable(url) as cable, closing(Session(cable.url, QUEUE, 10, lease=lease)) as session:
@@ -143,7 +146,9 @@ def test_consumer_that_lost_the_leader_reconnects_during_a_memory_alarm(url, tes
         wait_until(lambda: next(consumer) is not None)
 
 
-def test_close_unseen_by_the_queue_leader_does_not_end_the_lease(url, test_servers, monkeypatch):
+def test_closing_a_consumer_keeps_its_lease_if_the_queue_leader_is_unreachable(
+    url, test_servers, monkeypatch
+):
     send_commands(url, b"held", b"waiting")
     ended = []
     lease = leases.ConsumerLease(lambda _id: True, shorten=ended.append)

@@ -22,7 +22,7 @@ GOOD = command_message("escrow.hold", "hold_funds", b"{}")
 LOST = Outgoing("", "no.such.queue", b"{}")
 
 
-def test_each_message_gets_its_own_outcome_in_order(url: str) -> None:
+def test_batch_publish_returns_confirmed_or_unroutable_for_each_message_in_order(url: str) -> None:
     publisher = Publisher(url)
     outcomes = publisher.publish([GOOD, LOST, GOOD, LOST, LOST, GOOD])
     publisher.close()

@@ -117,7 +117,10 @@ def _first_delivery(queue: str, number: int) -> Delivery:
 def test_retried_message_returns_unchanged_for_every_delay_and_queue(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None]
 ) -> None:
-    """After 3, 6 or 9 s a message arrives with the ladder's routing key, which must not quarantine it."""
+    """
+    After some delays, such as 3, 6 or 9 seconds, a message arrives with the delay exchange's
+    routing key. That must not cause it to be quarantined.
+    """
     queues = [*topology.WORK_QUEUES, *topology.RECORDED_QUEUES]
     sent = {queue: [_first_delivery(queue, seconds) for seconds in SECONDS] for queue in queues}
     publish(
@@ -179,7 +182,10 @@ def test_message_quarantined_after_any_retry_delay_can_be_replayed(
 def test_message_quarantined_with_a_delay_routing_key_can_be_replayed(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None], engine: Engine
 ) -> None:
-    """An earlier release left such records. Includes those that it replayed, and that came back unrouted."""
+    """
+    An earlier version quarantined retried messages under their delay routing key. The test also
+    covers messages that the earlier version replayed and that came back as unroutable.
+    """
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
     sent = [_first_delivery(queue, seconds) for queue in EVENT_QUEUES for seconds in SECONDS]
     keys = [
@@ -209,8 +215,13 @@ def test_message_quarantined_with_a_delay_routing_key_can_be_replayed(
 
 @pytest.mark.release
 @pytest.mark.parametrize("queue", ["payment.intake.XQ", "quarantine", "orphans"])
-def test_message_that_cannot_be_recorded_is_retried_indefinitely(fast_url: str, queue: str) -> None:
-    """These queues have no dead-letter queue, so giving up on a message would block the queue for ever."""
+def test_dead_letter_that_cannot_be_stored_is_retried_beyond_the_attempt_limit(
+    fast_url: str, queue: str
+) -> None:
+    """
+    The dead-letter, quarantine and orphan queues have no dead-letter queue of their own, so giving
+    up on a message would block its queue for ever.
+    """
     tries: list[Delivery] = []
 
     def fail(deliveries: Sequence[Delivery]) -> None:

@@ -65,7 +65,7 @@ def _left(url: str) -> int:
 
 
 def test_stock_loses_a_message_whose_retry_cannot_be_published(fresh_url: str) -> None:
-    """Ours: test_message_is_not_acknowledged_if_its_retry_cannot_be_published."""
+    """For Holdfast's behaviour, see test_message_is_not_acknowledged_if_its_retry_cannot_be_published."""
     tried = threading.Event()
 
     def fail(*_: Any, **__: Any) -> None:
@@ -85,7 +85,7 @@ def test_stock_loses_a_message_whose_retry_cannot_be_published(fresh_url: str) -
 def test_stock_consumer_crashes_for_ever_on_one_malformed_envelope(
     fresh_url: str, poison: dict[str, Any], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Ours: test_any_external_payload_reaches_the_handler_only_as_bytes."""
+    """For Holdfast's behaviour, see test_any_external_payload_reaches_the_handler_only_as_bytes."""
     monkeypatch.setattr(dramatiq.worker, "CONSUMER_RESTART_DELAY_SECS", 0.05)
     done: list[str] = []
     with _stock(fresh_url, done):
@@ -97,7 +97,10 @@ def test_stock_consumer_crashes_for_ever_on_one_malformed_envelope(
 
 
 def test_stock_lets_the_sender_disable_retries(fresh_url: str) -> None:
-    """The sender sets `max_retries`. Our broker class reads no options from a message."""
+    """
+    The sender sets the `max_retries` option in the message. Holdfast's broker class ignores options
+    in messages.
+    """
     done: list[str] = []
     with _stock(fresh_url, done):
         body = ENVELOPE | {"args": ["fail"], "options": {"max_retries": 0}}
@@ -105,8 +108,11 @@ def test_stock_lets_the_sender_disable_retries(fresh_url: str) -> None:
         wait_until(lambda: depth(fresh_url, "stock.XQ") == 1)
 
 
-def test_stock_deletes_dead_letters_after_seven_days(fresh_url: str) -> None:
-    """Ours: test_dead_letter_quarantine_and_orphan_queues_have_no_ttl_or_delivery_limit."""
+def test_stock_dramatiq_declares_its_dead_letter_queue_with_a_message_ttl(fresh_url: str) -> None:
+    """
+    Stock Dramatiq's dead letters expire, by default after seven days. For Holdfast's behaviour, see
+    test_dead_letter_quarantine_and_orphan_queues_have_no_ttl_or_delivery_limit.
+    """
     with _stock(fresh_url, []):
         pass
     with (
@@ -120,7 +126,7 @@ def test_stock_deletes_dead_letters_after_seven_days(fresh_url: str) -> None:
 def test_stock_keeps_running_after_a_worker_thread_dies(
     fresh_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Ours: test_dead_thread_ends_the_worker_with_exit_code_1."""
+    """For Holdfast's behaviour, see test_dead_thread_ends_the_worker_with_exit_code_1."""
     died = threading.Event()
 
     def die(_self: object, _message: object) -> None:
@@ -153,7 +159,7 @@ def short_consumer_timeout(test_servers: Any) -> Iterator[float]:
 
 
 @pytest.mark.usefixtures("short_consumer_timeout")
-def test_our_delay_longer_than_the_consumer_timeout_arrives_once_on_time(url: str) -> None:
+def test_holdfast_command_delayed_beyond_the_consumer_timeout_arrives_once_and_on_time(url: str) -> None:
     recorder = Recorder()
     with WorkerHarness(url).on("escrow.release", recorder, actor_name="release_hold") as harness:
         wait_until(lambda: harness.broker.ready)
@@ -171,9 +177,9 @@ def test_stock_delay_exceeding_the_consumer_timeout_closes_its_channel(
     fresh_url: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """
-    It keeps the message unacknowledged in the worker's memory for as long as the delay lasts.
-
-    Since RabbitMQ 4.3 only quorum queues have the time-out, and stock's are classic.
+    Stock Dramatiq keeps a delayed message unacknowledged in the worker for the whole delay. From
+    RabbitMQ 4.3 on, the channel stays open, because Dramatiq's classic queues no longer have a
+    consumer timeout.
     """
     monkeypatch.setattr(dramatiq.worker, "CONSUMER_RESTART_DELAY_SECS", 0.05)
     done: list[str] = []
@@ -188,7 +194,10 @@ def test_stock_delay_exceeding_the_consumer_timeout_closes_its_channel(
 
 
 def test_stock_lets_the_sender_write_into_any_queue(fresh_url: str) -> None:
-    """The sender sets `pipe_target`. Our broker class reads no options from a message."""
+    """
+    The sender sets the `pipe_target` option in the message. Holdfast's broker class ignores options
+    in messages.
+    """
     with _stock(fresh_url, []) as broker:
         broker.declare_queue("victim", ensure=True)
         target = ENVELOPE | {"queue_name": "victim", "actor_name": "anything", "args": ["forged"]}
@@ -217,7 +226,10 @@ class _RetriesAfterAck(dramatiq.Middleware):
 
 
 def test_stock_dramatiq_lets_the_sender_choose_the_retry_queue(fresh_url: str) -> None:
-    """The sender sets another `queue_name`. Our broker class uses the queue that delivered the message."""
+    """
+    The sender puts another `queue_name` in the message. Holdfast's broker class always retries on
+    the queue that delivered the message.
+    """
     with _stock(fresh_url, [], max_retries=1, min_backoff=1) as broker:
         broker.add_middleware(_RetriesAfterAck())
         broker.declare_queue("victim", ensure=True)
@@ -231,7 +243,10 @@ def test_stock_dramatiq_lets_the_sender_choose_the_retry_queue(fresh_url: str) -
 def test_stock_dead_letters_an_undecodable_message_without_a_reason(
     fresh_url: str,
 ) -> None:
-    """Ours: test_any_external_payload_... and test_dead_letter_keeps_the_message_and_records_the_reason."""
+    """
+    For Holdfast's behaviour, see test_any_external_payload_reaches_the_handler_only_as_bytes and
+    test_dead_letter_keeps_the_message_and_records_the_reason.
+    """
     with _stock(fresh_url, []):
         send(fresh_url, "", "stock", b"\xff not JSON")
         came = read(fresh_url, "stock.XQ")
@@ -243,7 +258,7 @@ def test_stock_dead_letters_an_undecodable_message_without_a_reason(
 
 
 def test_stock_publish_hangs_while_the_broker_blocks_connections(fresh_url: str, test_servers: Any) -> None:
-    """Ours: test_a_memory_alarm_does_not_hang_a_publish."""
+    """For Holdfast's behaviour, see test_a_memory_alarm_does_not_hang_a_publish."""
     broker = RabbitmqBroker(url=fresh_url, confirm_delivery=True)
     dramatiq.actor(lambda: None, broker=broker, queue_name="stock", actor_name="work")
     broker.declare_queue("stock", ensure=True)
@@ -260,7 +275,10 @@ def test_stock_publish_hangs_while_the_broker_blocks_connections(fresh_url: str,
 def test_stock_redeclares_a_deleted_queue_with_lossy_settings(
     fresh_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Ours: test_consumer_detects_a_deleted_queue_and_resumes_when_it_is_redeclared."""
+    """
+    For Holdfast's behaviour, see
+    test_consumer_detects_a_deleted_queue_and_resumes_when_it_is_redeclared.
+    """
     monkeypatch.setattr(dramatiq.worker, "CONSUMER_RESTART_DELAY_SECS", 0.05)
     with _stock(fresh_url, []), amqp(fresh_url) as channel:
         channel.queue_delete("stock")

@@ -107,7 +107,10 @@ def test_worker_waiting_for_the_database_consumes_nothing_and_can_stop(url: str)
 @pytest.mark.release
 @pytest.mark.parametrize("wrong", ["thread", "worker", "consumer"])
 def test_dead_thread_ends_the_worker_with_exit_code_1(url: str, wrong: str) -> None:
-    """Stock Dramatiq keeps running without it, so the process looks alive while its queue fills."""
+    """
+    Stock Dramatiq keeps running after a thread dies, so the process looks alive while its queue
+    fills.
+    """
     _command(url)
     with _process(url, "0", wrong) as process:
         assert process.wait(20) == 1

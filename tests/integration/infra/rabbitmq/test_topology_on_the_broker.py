@@ -87,7 +87,7 @@ def test_verify_finds_an_exchange_without_its_alternate(fresh_url: str) -> None:
     ] == ["holdfast.inbound"]
 
 
-def test_changed_day_length_does_not_clash_with_old_delay_queues(fresh_url: str) -> None:
+def test_topology_reapplied_with_another_protection_day_length_passes_verification(fresh_url: str) -> None:
     declaring.apply(fresh_url, 1)
     declaring.apply(fresh_url, 86_400)
     assert declaring.verify(fresh_url, 86_400) == []

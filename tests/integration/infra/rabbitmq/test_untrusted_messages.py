@@ -71,7 +71,7 @@ def test_any_external_payload_reaches_the_handler_only_as_bytes(url: str, body: 
     assert depth(url, "payment.intake") == 0
 
 
-def test_oversized_body_reaches_the_handler_as_its_head_and_hash(url: str) -> None:
+def test_oversized_body_reaches_the_handler_truncated_with_its_size_and_hash(url: str) -> None:
     bodies = [bytes([letter]) * size for letter, size in zip(b"ab", ((1 << 20) + 1, 3 << 20), strict=True)]
     recorder = Recorder()
     with WorkerHarness(url).on("payment.intake", recorder, external=True):
@@ -119,7 +119,10 @@ def test_external_headers_do_not_block_retry_or_dead_lettering(
 
 
 def test_properties_that_break_the_client_library_stop_no_consumer(url: str) -> None:
-    """Stock pika raises in its read loop on a far-future timestamp, and so does the next consumer."""
+    """
+    Unmodified pika raises in its read loop on a far-future timestamp, so one such message would
+    crash every consumer that receives it.
+    """
     recorder = Recorder()
     far_future = FarFuture(2026, 1, 1, tzinfo=UTC)
     with WorkerHarness(url).on("payment.intake", recorder, external=True):

@@ -126,9 +126,9 @@ def test_topic_permissions_lost_with_a_redeclared_exchange_are_reported(
     gate: Gate, test_servers: Any
 ) -> None:
     """
-    Khepri deletes an exchange's topic permissions with it: a bank's user may then publish `order.paid`.
-
-    It is RabbitMQ's default metadata store from 4.2 on. The earlier one keeps them.
+    From RabbitMQ 4.2 on, the default metadata store (Khepri) deletes an exchange's topic
+    permissions together with the exchange. A bank's user could then publish `order.paid`. Earlier
+    versions keep the permissions.
     """
     broker = test_servers.rabbitmq
     # Under its real name: rights are compared by it.
@@ -166,8 +166,13 @@ def test_worker_user_that_lost_a_permission_is_reported(gate: Gate, test_servers
     assert differing() == []
 
 
-def test_missing_permission_to_compare_is_not_reported_as_differences(gate: Gate, test_servers: Any) -> None:
-    """As with `holdfast doctor` in a worker's container: a refusal does not show what exists."""
+def test_topology_check_reports_denied_access_as_not_allowed_instead_of_as_drift(
+    gate: Gate, test_servers: Any
+) -> None:
+    """
+    `holdfast doctor` in a worker's container has only that worker's permissions. A refusal by the
+    broker does not show whether a queue or exchange exists.
+    """
     url = gate.url(access.worker_user("relay"))
     verdict = verify_broker(url, None, DAY_SECONDS)
     assert {found.drift for found in verdict.findings} == {Drift.NOT_ALLOWED}
@@ -237,7 +242,10 @@ def test_relay_may_read_a_queues_depth_but_not_touch_its_messages(gate: Gate, qu
 
 
 def test_approvals_user_may_only_add_shop_queues_and_replay_messages(gate: Gate) -> None:
-    """With access to every exchange it could write to any queue, and forge the relay's high-water marks."""
+    """
+    With access to every exchange, the approvals user could write to any queue and forge the relay's
+    high-water marks.
+    """
     url = gate.url(access.approvals_user())
     assert declare_shop_queue(url, "newcomer") == "events.newcomer"
     assert tries(url, writes("holdfast.events", "newcomer.order.held"))
@@ -298,7 +306,10 @@ def test_operator_user_may_declare_shop_queues_and_publish(gate: Gate) -> None:
 
 
 def test_demo_fails_if_it_may_not_check_for_running_workers(gate: Gate) -> None:
-    """It must not run beside workers, and only RabbitMQ before 4.3 shows consumer counts to every user."""
+    """
+    The demo must not run while workers are running. From RabbitMQ 4.3 on, a user needs a permission
+    on a queue to see its consumer count.
+    """
     url = gate.url(SHOP_USER)
     if broker_version(gate.owner_url) >= (4, 3):
         with pytest.raises(DemoFailed, match="may not do everything"):

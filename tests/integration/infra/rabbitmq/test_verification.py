@@ -273,7 +273,10 @@ class NodeWithoutStreams(PrivateRabbitMQ):
 
 
 def test_disabled_feature_flag_is_reported_with_and_without_the_management_api(tmp_path: Path) -> None:
-    """From RabbitMQ 3.12 on the flag cannot be disabled, so the node always has streams."""
+    """
+    From RabbitMQ 3.12 on, the `stream_queue` flag cannot be disabled, so the test expects no
+    findings on those versions.
+    """
     node = NodeWithoutStreams(tmp_path)
     node.start()
     try:

@@ -90,7 +90,10 @@ def _poll_until(true: Callable[[], bool]) -> None:
 
 
 def test_slow_tls_consumer_leaves_messages_at_the_broker_for_later(broker: str, ca: ThrowawayCa) -> None:
-    """TLS delivers decrypted data unasked, and yet no more is read than was requested."""
+    """
+    The TLS layer pushes decrypted data to the client. A slow consumer must still read only as much
+    as it asks for.
+    """
     url = f"{broker}?cacertfile={quote(str(ca.file))}"
     apply(url, 1)
     bodies = [bytes([number]) * MIB for number in range(24)]
@@ -223,7 +226,10 @@ def test_database_certificate_from_another_ca_is_refused(database: str, another_
 
 
 def test_missing_database_ca_file_is_a_configuration_error(database: str) -> None:
-    """Even if another host of the URL is unreachable, which alone would be retried."""
+    """
+    The missing file is reported even if the URL also lists an unreachable host, whose error alone
+    would be retried.
+    """
     url = f"{database.replace('@', '@127.0.0.1:9,')}?sslmode=verify-full&sslrootcert=/nowhere.pem"
     with pytest.raises(OperationalError) as refused:
         connect(url)
@@ -238,7 +244,7 @@ def test_database_certificate_for_another_host_name_is_refused(database: str, ca
 
 
 def test_doctor_warns_of_expiring_server_and_ca_certificates(database, broker, ca, monkeypatch):
-    """All three expire tomorrow."""
+    """The database, broker and CA certificates in this test all expire tomorrow."""
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", f"{database}?sslmode=verify-full&sslrootcert={ca.file}")
     monkeypatch.setenv("HOLDFAST_BROKER_URL", f"{broker}?cacertfile={ca.file}")
     found = list(check_certificates())

@@ -57,7 +57,7 @@ def balances(harness, shop, seller):
     }
 
 
-def test_events_track_an_advanced_refund_and_each_kind_of_repayment(harness, shop):
+def test_books_kept_from_events_match_the_ledger_as_a_seller_incurs_and_repays_debt(harness, shop):
     platform = harness.platform(shop)
     seller = harness.a_seller(platform)
     harness.released_order(shop, splits={"other": 100_000})
@@ -131,7 +131,7 @@ def test_events_track_a_chargeback_that_notices_move_between_sellers(harness):
             assert balances(harness, cards.id, seller) == {"held": held, "available": available}
 
 
-def test_early_dispute_and_refused_resolution_are_reply_only_events(harness, shop):
+def test_rejections_of_an_early_dispute_and_an_excessive_resolution_are_marked_reply_only(harness, shop):
     order = order_data()
     [refused] = harness.send_buyer_requests(early := dispute_opened(shop, order, dispute_id="d"))
     harness.send_orders(order_paid(shop, order))
@@ -196,7 +196,7 @@ def test_event_sequence_follows_change_order_and_not_transaction_start(harness, 
     assert frozen < unfrozen < 2**53
 
 
-def test_example_code_matches_the_table_in_the_guide():
+def test_example_bookkeeping_code_applies_the_rules_in_the_guides_event_table():
     values = {"amount": 1, "fee": 10, "debt_paid": 100, "taken": 1_000, "sent": 10_000}
     values |= {"fee_returned": 100_000, "fee_restored": 1_000_000}
     section = GUIDE.read_text(encoding="utf-8").partition("# Keep your own books")[2].partition("No other")[0]

@@ -114,7 +114,7 @@ def client_money(harness, day):
         (4, 1, 2, 0),
     ],
 )
-def test_a_splits_fee_replaces_the_rate_and_shrinks_with_refunds(
+def test_fee_set_on_a_split_overrides_the_shops_rate_and_shrinks_with_refunds(
     harness, clock, *, amount, fee, refunded, charged
 ):
     shop = a_shop(harness, fee_bps=250)
@@ -148,7 +148,7 @@ def test_a_partial_chargeback_returns_its_share_of_a_splits_fee(harness, clock):
     assert noticed_by(harness, change, shop=shop) == {"holds_are_splits", "fees_are_of_the_terms"}
 
 
-def test_new_order_features_are_refused_until_the_upgrade_is_finalized(harness):
+def test_split_fees_cancellations_and_new_shop_terms_need_a_finalized_upgrade(harness):
     shop = a_shop(harness)
     unpaid = held_order(harness, shop, funded=False)
     order = order_data()
@@ -337,7 +337,7 @@ def test_a_late_refund_takes_the_sellers_part_and_the_fee_once(harness, clock):
     assert noticed_by(harness, change, shop=shop) == {"claims_add_up", "fees_are_of_the_terms"}
 
 
-def test_refund_period_is_fixed_when_held_and_counts_from_the_release(harness, clock):
+def test_refund_window_is_fixed_when_the_order_is_held_and_starts_at_its_release(harness, clock):
     shop = a_shop(harness)
     without = held_order(harness, shop)
     change_terms(harness, shop, refund_days=2)
@@ -408,7 +408,7 @@ def test_late_refund_lost_in_a_restore_is_booked_despite_the_deadline(harness, c
     assert noticed_by(harness, "SELECT") == set()
 
 
-def test_one_operator_may_only_lower_the_refund_days(harness):
+def test_only_lowering_the_refund_days_needs_no_second_operator(harness):
     shop = fresh("shop")
     assert execute(harness, AddShop(shop=shop, refund_days=14)).data["refund_days"] == 14
     assert "refund_days" not in execute(harness, AddShop(shop=fresh("shop"))).data
@@ -437,7 +437,7 @@ def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):
     assert owed_by(harness, shop) == 0
 
 
-def test_a_late_refund_needs_a_credit_and_payable_fees(harness, clock):
+def test_refund_after_release_needs_a_funded_order_and_enough_payable_fees_to_return(harness, clock):
     shop = a_shop(harness, fee_bps=250, refund_days=14, funding="announced")
     unfunded = held_order(harness, shop, funded=False)
     order = released(harness, clock, shop)
@@ -481,7 +481,7 @@ def test_refunds_clawbacks_and_chargebacks_together_cannot_exceed_the_sale(harne
     assert available(harness, shop) == 12_300
 
 
-def test_chargeback_racing_a_late_refund_takes_the_remainder_and_holds_the_refund(harness, clock):
+def test_chargeback_racing_a_late_refund_keeps_the_refund_unsent_and_creates_no_debt(harness, clock):
     shop = a_shop(harness, refund_days=14)
     order = released(harness, clock, shop)
     refund_id = fresh("r")
@@ -522,7 +522,7 @@ def test_withdrawal_racing_a_late_refund_is_rejected_for_insufficient_funds(harn
 # Cancelled orders.
 
 
-def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
+def test_cancelling_an_order_cancels_its_holds_refunds_and_disputes(harness, clock):
     shop = a_shop(harness, funding="announced")
     day = now(harness).date()
     before = client_money(harness, now(harness).date())
@@ -613,7 +613,7 @@ def test_cancellation_waits_for_earlier_credits_and_blocks_the_release_meanwhile
     assert refusal(harness.send_buyer_requests(event)) == ("cancellation.rejected", "already_resolved")
 
 
-def test_release_racing_a_cancellation_has_one_winner(harness, clock):
+def test_hold_release_racing_a_cancellation_leaves_the_outcome_of_whichever_began_first(harness, clock):
     shop = a_shop(harness, funding="announced")
     first, second = (held_order(harness, shop, funded=False) for _ in range(2))
     clock.step(3 * DAY)

@@ -268,7 +268,7 @@ def test_replayed_late_delivery_does_not_wait_for_a_deferred_cancellation(harnes
     assert types(harness.send_buyer_requests(cancellation)) == ["cancellation.rejected"]
 
 
-def test_replayed_postponement_is_accepted_if_the_shops_option_may_be_lost(harness, clock):
+def test_replayed_postponement_is_accepted_if_a_restore_may_have_lost_the_shops_permission(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     for lost_actions, answer in (
         ([{"action": "shop_terms_changed", "subject": shop}], "postponement.accepted"),
@@ -283,7 +283,7 @@ def test_replayed_postponement_is_accepted_if_the_shops_option_may_be_lost(harne
             assert types(harness.send_buyer_requests(replayed(lost))) == [answer]
 
 
-def test_rejection_after_a_restore_gets_another_id_than_the_lost_acceptance(harness, shop):
+def test_postponement_rejected_after_a_restore_does_not_reuse_its_lost_acceptances_event_id(harness, shop):
     event = order_postponed(shop, held_order(harness, shop), in_days(harness, 100))
     with suppress(InterruptedError), harness.transactions.begin("lost") as work:
         receive_round(work, [event])
@@ -315,7 +315,9 @@ def test_postponed_hold_is_not_released_while_its_delivery_event_has_failed(harn
     assert released(harness, clock, 1) == [SELLER]
 
 
-def test_a_release_does_not_overtake_a_delivery_that_awaited_its_postponement(harness, clock, shop):
+def test_hold_is_not_released_while_its_delivery_event_is_deferred_behind_a_postponement(
+    harness, clock, shop
+):
     order = held_order(harness, shop)
     postponement = order_postponed(shop, order, in_days(harness, 31))
     delivery = order_delivered(shop, order)
@@ -351,7 +353,9 @@ def test_buyer_keeps_a_full_period_when_operators_end_a_postponement(
     assert released(harness, clock, 1) == [SELLER]
 
 
-def test_operators_end_postponements_since_a_theft_and_keep_earlier_ones(harness, clock, shop, monkeypatch):
+def test_ending_postponements_made_since_a_given_time_keeps_the_earlier_ones(
+    harness, clock, shop, monkeypatch
+):
     monkeypatch.setattr(commands, "MAX_ORDERS", 2)
     honest, *locked = (held_order(harness, shop, splits={f"s-{n}": 100, f"t-{n}": 100}) for n in range(4))
     postponed(harness, shop, honest, 100)
@@ -379,7 +383,7 @@ def test_sql_update_cannot_backdate_the_end_of_a_postponement(harness, clock, sh
         connection.execute(backdated, {"shop": shop})
 
 
-def test_the_audit_notices_a_deadline_that_no_event_reported(harness, shop):
+def test_audit_reports_a_delivery_deadline_that_differs_from_the_latest_postponement_event(harness, shop):
     order = held_order(harness, shop)
     postponed(harness, shop, order, 50)
     first = harness.value("SELECT postponed_by[1] FROM holds WHERE shop_id = :shop", shop=shop)

@@ -95,7 +95,9 @@ def sold_and_paid_out(shop, seller="a", amount=10_000):
         (7_000, 7_000, None),
     ],
 )
-def test_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, limit, deposit, reason):
+def test_shop_covers_a_sellers_refund_only_within_its_advance_limit_and_platform_balance(
+    shop, limit, deposit, reason
+):
     Shop(shop.harness, shop.currency).deposit(100_000)
     shop.allow(refund_advance=limit)
     shop.deposit(deposit)
@@ -110,7 +112,7 @@ def test_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, limi
         assert shop.balances() == {"bank_cash": -10_000, "available": 2_000, "fees": 8_000}
 
 
-def test_only_outstanding_advances_count_against_the_limit(shop):
+def test_only_refund_advances_that_sellers_still_owe_count_against_the_advance_limit(shop):
     shop.allow(refund_advance=9_000)
     shop.deposit(100_000)
     first = sold_and_paid_out(shop)
@@ -126,7 +128,7 @@ def test_only_outstanding_advances_count_against_the_limit(shop):
     assert shop.has("b") == -9_000
 
 
-def test_refunds_in_one_batch_share_the_seller_and_platform_balances(shop):
+def test_refunds_in_one_batch_cannot_together_overdraw_the_seller_and_platform_balances(shop):
     shop.allow(refund_advance=100_000)
     shop.deposit(3_000)
     orders = [shop.sell(a=10_000) for _ in range(3)]
@@ -139,7 +141,7 @@ def test_refunds_in_one_batch_share_the_seller_and_platform_balances(shop):
     assert shop.surplus() == 0
 
 
-def test_card_refund_is_advanced_and_absorbs_an_earlier_deduction(shop):
+def test_card_refund_advanced_by_the_shop_counts_the_providers_earlier_deduction_only_once(shop):
     shop.allow(refund_advance=10_000)
     shop.deposit(10_000)
     order = shop.order(splits={"a": 6_000, "b": 4_000})
@@ -163,7 +165,9 @@ def test_card_refund_is_advanced_and_absorbs_an_earlier_deduction(shop):
     ],
     ids=str,
 )
-def test_concurrent_refunds_and_credits_cannot_spend_the_same_balance_or_limit(shop, kinds, bound):
+def test_concurrent_refunds_and_seller_credits_cannot_exceed_the_platform_balance_or_a_limit(
+    shop, kinds, bound
+):
     limit = 9_000 if bound == "limit" else 100_000
     shop.allow(refund_advance=limit, credit_limit=limit)
     shop.deposit(100_000 if bound == "limit" else 9_000)
@@ -185,7 +189,7 @@ def test_concurrent_refunds_and_credits_cannot_spend_the_same_balance_or_limit(s
 # --- credits --------------------------------------------------------------------------------------
 
 
-def test_a_rejected_credit_is_retried_under_its_id_and_paid_once(shop):
+def test_rejected_seller_credit_can_be_retried_under_its_id_and_is_paid_once(shop):
     shop.sell(b=10_000)
     first, second, third, fourth = (shop.credit("a", 1_500, credit_id="c-1") for _ in range(4))
     assert shop.ask(first) == ["insufficient_funds"]
@@ -198,7 +202,7 @@ def test_a_rejected_credit_is_retried_under_its_id_and_paid_once(shop):
     assert shop.balances() == {"bank_cash": -18_500, "available": 9_000, "fees": 9_500}
 
 
-def test_one_credit_sent_twice_at_once_is_paid_once(shop):
+def test_seller_credit_requested_twice_concurrently_is_paid_once(shop):
     shop.allow(credit_limit=10_000)
     shop.deposit(10_000)
     requests = [shop.credit("a", 1_000, credit_id="c-1") for _ in range(2)]
@@ -208,7 +212,7 @@ def test_one_credit_sent_twice_at_once_is_paid_once(shop):
     assert shop.has("a") == 1_000
 
 
-def test_credit_limit_is_daily_and_does_not_apply_to_operators(shop):
+def test_seller_credit_limit_is_daily_and_does_not_apply_to_operators(shop):
     shop.allow(credit_limit=1_000)
     shop.deposit(10_000)
     given = {"shop": shop.id, "seller": "a", "credit": "c-1", "currency": shop.currency, "why": "x"}
@@ -230,7 +234,7 @@ def test_credit_limit_is_daily_and_does_not_apply_to_operators(shop):
     assert shop.has("b") == 1_400
 
 
-def test_replayed_credits_use_their_own_days_limit_and_new_ones_wait(shop):
+def test_replayed_seller_credits_count_against_their_original_days_limit_while_new_ones_wait(shop):
     harness = shop.harness
     shop.allow(credit_limit=1_000)
     shop.deposit(10_000)
@@ -255,7 +259,7 @@ def test_replayed_credits_use_their_own_days_limit_and_new_ones_wait(shop):
     assert shop.has("b") == 1_000
 
 
-def test_replay_first_releases_holds_whose_commission_a_credit_may_need(shop):
+def test_replay_awaits_other_sellers_due_holds_only_if_the_shop_may_grant_seller_credits(shop):
     harness = shop.harness
     order = shop.order(splits={"b": 10_000})
     shop.settle(line("payment", order))
@@ -287,7 +291,7 @@ def test_seller_credit_needs_an_active_shop_and_a_known_unerased_seller(shop):
     assert answers == ["unknown_seller", "seller_erased", None, "shop_suspended", "invalid_data"]
 
 
-def test_a_credit_waits_for_an_earlier_chargeback(shop):
+def test_seller_credit_waits_for_a_queued_chargeback_and_is_rejected_if_no_longer_covered(shop):
     shop.allow(credit_limit=10_000)
     order = sold_and_paid_out(shop)
     request = shop.credit("b", 1_000)
@@ -321,7 +325,7 @@ def test_forgiven_clawback_leaves_no_balance_and_cannot_be_undone(shop):
         shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
 
 
-def test_clawback_already_spent_on_another_seller_is_repaid_by_a_credit(shop):
+def test_spent_clawback_cannot_be_undone_but_can_be_repaid_with_a_seller_credit(shop):
     shop.sell(a=10_000)
     named = {"shop": shop.id, "currency": shop.currency, "why": "x"}
     shop.command(AddClawback(**named, seller="a", amount=700, name="k-1"))
@@ -336,7 +340,7 @@ def test_clawback_already_spent_on_another_seller_is_repaid_by_a_credit(shop):
     assert shop.surplus() == 0
 
 
-def test_a_refused_shortage_names_the_deposit_that_covers_it(shop, harness):
+def test_refusal_to_accept_an_underpayment_states_the_deposit_that_the_shop_must_make(shop, harness):
     # A chargeback leaves the platform balance 9,000 short, so a shortage of 1 needs more than 1.
     harness.send_bank_events(bank_debited(debit_data(sold_and_paid_out(shop))))
     order = order_data(splits={"a": 5_000}, currency=shop.currency)
@@ -371,7 +375,7 @@ def books_from_events(shop):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", list(itertools.permutations(["refund", "credit", "sale"])), ids="-".join)
-def test_advance_credit_and_sale_give_the_same_balances_in_any_order(shop, steps):
+def test_refund_advance_seller_credit_and_sale_give_the_same_balances_in_any_order(shop, steps):
     shop.allow(refund_advance=9_000, credit_limit=5_000)
     shop.deposit(14_000)
     order = sold_and_paid_out(shop)
@@ -389,7 +393,7 @@ def test_advance_credit_and_sale_give_the_same_balances_in_any_order(shop, steps
     assert shop.balances() == {"bank_cash": -11_000, "available": 1_400, "fees": 9_600}
 
 
-def test_a_credit_adds_to_a_partly_refunded_sale(shop):
+def test_seller_credit_is_added_in_full_to_the_proceeds_of_a_partly_refunded_sale(shop):
     shop.allow(credit_limit=10_000)
     shop.deposit(2_000)
     data = {"splits": [{"seller_id": "a", "amount": 7_000, "fee": 0}], "amount": 7_000}
@@ -413,8 +417,13 @@ def test_a_credit_adds_to_a_partly_refunded_sale(shop):
         (0, 10_000, 0, 0),
     ],
 )
-def test_split_fee_shrinks_equally_with_refunds_before_and_after_release(shop, before, after, kept, fee):
-    """The amounts are those of the guide's shipping label example."""
+def test_refund_reduces_a_splits_fee_by_the_same_amount_before_or_after_release(
+    shop, before, after, kept, fee
+):
+    """
+    The amounts come from the shipping label example in the guide: a sale of 100.00 with a fee of
+    14.00.
+    """
     order = shop.order_data(10_000) | {"splits": [{"seller_id": "a", "amount": 10_000, "fee": 1_400}]}
     shop.harness.send_orders(order_paid(shop.id, order))
     shop.settle(line("payment", order))
@@ -431,7 +440,7 @@ def test_split_fee_shrinks_equally_with_refunds_before_and_after_release(shop, b
     assert taken - returned == fee
 
 
-def test_escrow_role_has_the_grants_for_advances_and_credits(shop, database_url):
+def test_escrow_role_has_the_grants_for_refund_advances_and_seller_credits(shop, database_url):
     shop.allow(refund_advance=10_000, credit_limit=10_000)
     shop.deposit(20_000)
     order = sold_and_paid_out(shop)

@@ -72,7 +72,10 @@ def test_a_hold_that_waits_for_its_exposure_limit_is_not_overdue(engine: Engine,
 
 
 def test_viewer_role_can_read_every_kind_of_todo_item(engine, harness):
-    """If a new kind fails here, grant its columns to `viewer` in infra/postgres/roles.py."""
+    """
+    If this test fails for a new kind of to-do item, grant the `viewer` role the columns that the
+    item's query reads, in infra/postgres/roles.py.
+    """
     with engine.connect() as connection:
         grant_roles(connection)
         connection.execute(text("INSERT INTO audit_failures VALUES ('any', now() - interval '2 hours')"))

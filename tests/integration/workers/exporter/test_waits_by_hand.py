@@ -66,7 +66,7 @@ def test_payment_wait_skips_the_weekend(connector, harness, gauges):
     assert gauges(at(14, 17))[wait] == 0
 
 
-def test_export_approvals_and_other_proposals_have_separate_business_time_gauges(harness, gauges):
+def test_bank_export_approvals_and_other_proposals_report_their_waits_in_separate_gauges(harness, gauges):
     for command, proposed_at in (("bank files add", at(11, 10)), ("clawback add", at(12, 10))):
         harness.execute(
             """INSERT INTO proposals (command, content, why, as_json, state, proposed_by, proposed_login,
@@ -80,7 +80,7 @@ def test_export_approvals_and_other_proposals_have_separate_business_time_gauges
     assert found["holdfast_todo_oldest_business_seconds", "proposals"] == 2 * HOUR
 
 
-def test_wait_for_fridays_export_counts_from_monday(connector, harness, gauges):
+def test_wait_gauge_for_fridays_missing_bank_export_starts_counting_on_monday(connector, harness, gauges):
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
     harness.execute(
         """INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)
@@ -126,7 +126,7 @@ def test_downloaded_file_counts_as_unanswered_two_business_days_after_execution(
     assert REGISTRY.get_sample_value("holdfast_bank_files_unanswered") == unanswered
 
 
-def test_gap_between_exports_is_reported_but_days_after_the_last_are_not(connector):
+def test_missing_day_is_reported_between_two_bank_exports_but_not_after_the_last_one(connector):
     def exported(*days):
         balances = {"opening_minor": 0, "closing_minor": 0, "net_minor": 0}
         row = {"account": "A", "currency": "EUR", "sequence": None, "page": 1, **balances}

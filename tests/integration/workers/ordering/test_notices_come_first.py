@@ -34,7 +34,7 @@ def retry(harness, event):
             delete_processed_events(connection)
 
 
-def test_a_notice_in_a_backlog_freezes_a_hold_that_is_due(harness, shop):
+def test_dispute_notice_still_queued_at_the_due_time_freezes_the_hold(harness, shop):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     with harness.backlog(ESCROW_DISPUTE):
@@ -44,7 +44,9 @@ def test_a_notice_in_a_backlog_freezes_a_hold_that_is_due(harness, shop):
 
 
 @pytest.mark.parametrize("precedes_its_order", [False, True])
-def test_failed_notice_blocks_the_release_of_its_own_order_only(harness, shop, precedes_its_order):
+def test_unprocessed_failed_dispute_notice_blocks_only_its_own_orders_release(
+    harness, shop, precedes_its_order
+):
     order = shop.order_data(splits=CART)
     other = shop.order(splits={"c": 100})
     notice = open_dispute(shop, order)
@@ -64,7 +66,7 @@ def test_failed_notice_blocks_the_release_of_its_own_order_only(harness, shop, p
     assert [shop.has(seller) for seller in "abc"] == [0, 4_000, 100]
 
 
-def test_a_failed_notice_of_another_shop_blocks_nothing(harness, shop):
+def test_another_shops_failed_dispute_notice_does_not_block_an_orders_release(harness, shop):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     fail(harness, foreign := open_dispute(CardShop(harness), order))
@@ -75,7 +77,7 @@ def test_a_failed_notice_of_another_shop_blocks_nothing(harness, shop):
     retry(harness, foreign)
 
 
-def test_early_notice_freezes_the_hold_even_if_the_release_overtakes_it(harness, shop):
+def test_dispute_notice_sent_before_its_order_blocks_the_release_even_if_processed_late(harness, shop):
     order = shop.order_data(splits=CART)
     harness.send_buyer_requests(open_dispute(shop, order))
     receive_orders(harness.transactions, [order_paid(shop.id, order)])
@@ -93,7 +95,9 @@ def test_early_notice_freezes_the_hold_even_if_the_release_overtakes_it(harness,
 
 
 @pytest.mark.parametrize("has_failed", [False, True])
-def test_withdrawal_waits_for_a_notice_that_charges_its_seller(harness, shop, has_failed):
+def test_withdrawal_is_not_paid_ahead_of_a_pending_dispute_notice_that_charges_its_seller(
+    harness, shop, has_failed
+):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.release(order)

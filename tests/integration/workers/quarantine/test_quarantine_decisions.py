@@ -133,13 +133,16 @@ def test_one_wrong_id_among_several_changes_nothing(cli: Holdfast, engine: Engin
     assert [row.state for row in rows(engine, message.reason)] == ["open"]
 
 
-def test_message_that_the_broker_refuses_stays_open(
+def test_quarantined_message_stays_open_if_the_broker_refuses_its_replay(
     cli: Holdfast,
     engine: Engine,
     make_vhost: Callable[[], str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The vhost lacks our exchanges. Nothing is lost, and the operator gets an error."""
+    """
+    The broker refuses the message because the virtual host lacks Holdfast's exchanges. The error
+    tells the operator to run `holdfast topology apply`.
+    """
     message = a_message()
     why = fresh("why")
     record(engine, message)

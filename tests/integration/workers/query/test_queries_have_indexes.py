@@ -79,7 +79,10 @@ def test_the_exporter_reads_no_big_table_as_a_whole(harness: Harness) -> None:
 
 
 def test_overdue_scan_and_exporter_read_no_holds_before_they_are_due(harness: Harness) -> None:
-    """A full index scan grows with the ledger too, so the release time must limit it."""
+    """
+    The index condition must include the release time, because a scan of the whole index would also
+    grow with the ledger.
+    """
     with _explained() as plans:
         sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _queue: 0)
         with harness.engine.connect() as connection:
@@ -91,7 +94,7 @@ def test_overdue_scan_and_exporter_read_no_holds_before_they_are_due(harness: Ha
 
 
 def test_the_overdue_scan_looks_clawbacks_up_by_their_order(engine: Engine) -> None:
-    """In an old installation, PostgreSQL would choose a merge join, which reads them all."""
+    """On a large database PostgreSQL could choose a merge join, which would read every clawback."""
     with _explained() as plans, engine.connect() as connection:
         connection.execute(text("SET LOCAL enable_nestloop = off"))
         count_released_without_credit(connection, older_than_seconds=0, limit=1)
@@ -99,7 +102,7 @@ def test_the_overdue_scan_looks_clawbacks_up_by_their_order(engine: Engine) -> N
 
 
 def test_a_search_for_open_reversals_reads_none_that_are_booked(engine: Engine) -> None:
-    """Every release of a hold runs this search."""
+    """The search must stay cheap, because it runs whenever a hold is released."""
     history = text("""
         INSERT INTO bank_debits (debit_id, bank_id, statement_line, content_hash, bank_reference, reason,
                                  amount_minor, currency, booked_at, received_at, credit_id, kind, booked_as)

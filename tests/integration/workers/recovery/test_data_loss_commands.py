@@ -64,7 +64,7 @@ def platform(harness: Harness) -> SellersPlatform:
     return harness.platform(harness.a_shop())
 
 
-def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
+def test_data_loss_blocks_new_transfers_even_after_payouts_are_paused_and_resumed(
     cli: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     lose_data: Callable[..., UUID],
@@ -91,7 +91,7 @@ def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
     assert len(bank.submitted) == 1
 
 
-def test_doctor_audit_and_recovery_report_show_the_lost_period(
+def test_doctor_audit_and_recovery_report_show_the_period_lost_in_a_restore(
     cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
 ) -> None:
     lose_data()
@@ -148,7 +148,10 @@ def test_report_shows_each_senders_last_message_before_the_data_loss(
 def test_lost_operator_actions_are_reported_and_resuming_needs_an_approver(
     cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank, *, known: bool
 ) -> None:
-    """For example, a key that was revoked just before the loss is valid again."""
+    """
+    A lost action can be dangerous: a key that was revoked in the period lost in the restore is
+    valid again.
+    """
     revoked = ListedAction(datetime.now(UTC), "ben", "shop_key_revoked", "acme/01a2")
     id_ = lose_data((revoked, revoked) if known else None)
     with harness.engine.begin() as connection:
@@ -305,7 +308,7 @@ def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
     assert recorded_resume(harness)["bank_error"].startswith(cause)
 
 
-def test_withdrawal_paid_in_the_lost_period_cannot_be_rejected(cli, harness, lose_data, listing):
+def test_withdrawal_paid_in_the_period_lost_in_a_restore_cannot_be_rejected(cli, harness, lose_data, listing):
     platform = harness.platform(harness.a_shop())
     seller, _ = a_cooling_withdrawal(harness, platform, 4_000)
     [row] = harness.execute("SELECT payout_id, withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)

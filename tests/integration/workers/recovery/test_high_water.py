@@ -62,7 +62,7 @@ def test_no_data_loss_is_reported_for_a_complete_database(copies: Copies) -> Non
 
 
 @pytest.mark.parametrize("relay_survives", [True, False])
-def test_restored_older_copy_is_detected_with_its_lost_period(
+def test_restoring_an_older_copy_records_one_data_loss_with_its_start_and_end(
     copies: Copies, *, relay_survives: bool
 ) -> None:
     first = copies.names[0]
@@ -152,8 +152,13 @@ def test_data_loss_records_the_restored_databases_processed_watermark(copies, pe
     assert found == (expected and datetime.fromisoformat(f"{expected}T00:00Z"))
 
 
-def test_operator_actions_are_unknown_where_checkpoints_do_not_reach_back(copies: Copies) -> None:
-    """As after a restore to yesterday: the broker keeps checkpoints only for minutes."""
+def test_lost_operator_actions_are_unknown_unless_checkpoints_cover_the_whole_data_loss(
+    copies: Copies,
+) -> None:
+    """
+    The broker keeps checkpoints only for minutes, so they do not cover a restore to the previous
+    day.
+    """
     with copies.engine(copies.names[0]) as engine:
         copies.relay(engine).compare_and_mark()
         with engine.connect() as connection:
@@ -199,10 +204,13 @@ def test_empty_database_with_broker_checkpoints_is_total_data_loss(
         assert is_stopped(engine)
 
 
-def test_lost_broker_checkpoints_stop_work_only_if_the_server_changed(
+def test_missing_broker_checkpoints_stop_payouts_only_if_the_database_server_changed(
     copies: Copies, make_vhost: Any
 ) -> None:
-    """An empty stream proves nothing, but the server that wrote the checkpoints cannot have lost them."""
+    """
+    An empty checkpoint stream cannot rule out data loss. A database server that wrote the last
+    checkpoint itself has not been restored, so it is trusted.
+    """
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()
@@ -219,7 +227,10 @@ def test_lost_broker_checkpoints_stop_work_only_if_the_server_changed(
 
 
 def test_altered_hash_chain_link_is_detected_as_data_loss(copies: Copies) -> None:
-    """A manual change to past rows leaves the checkpoints as they are."""
+    """
+    Editing past rows by hand leaves the checkpoints intact, so only the link's hash reveals the
+    change.
+    """
     with copies.engine(copies.names[0]) as engine:
         with engine.begin() as connection:
             connection.execute(

@@ -122,10 +122,13 @@ def types_since(harness: Harness, withdrawal: str) -> list[str]:
     ]
 
 
-def test_amount_not_yet_available_is_owed_and_repaid_by_the_next_release(
+def test_imported_payout_above_the_balance_leaves_a_debt_that_the_next_release_repays(
     cli: Holdfast, lost: LostPayout
 ) -> None:
-    """The orders that funded it are resent, and held for a whole protection period again."""
+    """
+    The balance can be too low after a restore, because the orders that funded the payout are resent
+    and held for a whole protection period again.
+    """
     lost.spends(9_000)
     mark = lost.mark
     assert cli(*lost.named, "--json").json["owed"] == 3_000
@@ -138,10 +141,13 @@ def test_amount_not_yet_available_is_owed_and_repaid_by_the_next_release(
 
 
 @pytest.mark.parametrize("released", [0, 2_000, 5_000])
-def test_returned_imported_payout_first_repays_its_advance(
+def test_returned_imported_payout_first_repays_the_debt_that_its_import_created(
     cli: Holdfast, bank: ListingBank, lost: LostPayout, released: int
 ) -> None:
-    """Otherwise the seller could withdraw it while the orders that funded it are still held."""
+    """
+    Otherwise the seller could withdraw the returned money while the orders that funded the payout
+    are still held.
+    """
     lost.spends(9_000)
     mark = lost.mark
     assert cli(*lost.named).exit_code == 0
@@ -182,7 +188,7 @@ def test_late_resend_by_the_shop_gets_the_same_answer_and_pays_nothing(
     books_are_right(cli)
 
 
-def test_payout_refused_on_resend_is_imported_beside_its_refusal(
+def test_lost_payout_can_be_imported_even_if_its_resent_withdrawal_was_rejected(
     cli: Holdfast, bank: ListingBank, lost: LostPayout
 ) -> None:
     lost.spends(7_000)

@@ -71,7 +71,7 @@ def test_a_lost_refund_is_imported_with_its_fee(cli, make_harness, bank):
         (["s-1=4000"], True, "no longer holds that amount: not_refundable"),
     ],
 )
-def test_mismatched_refund_is_not_imported(
+def test_refund_is_not_imported_unless_its_parts_match_the_banks_amount_and_the_holds(
     cli: Holdfast,
     make_harness: HarnessFactory,
     bank: ListingBank,
@@ -92,7 +92,9 @@ def test_mismatched_refund_is_not_imported(
 
 
 @pytest.mark.parametrize("parts", [["s-1"], ["s-1=0"], ["s-1=-1"], ["=1"], ["s-1=1", "s-1=2"], ["s-1=1.5"]])
-def test_parts_of_a_refund_are_read_strictly(cli: Holdfast, bank: ListingBank, parts: list[str]) -> None:
+def test_malformed_or_repeated_refund_part_is_a_usage_error(
+    cli: Holdfast, bank: ListingBank, parts: list[str]
+) -> None:
     assert bank
     named = ("recover", "adopt", "refund", "--shop", "s", "--refund", "r", "--order", "o", *WHY)
     assert cli(*named, *[argument for part in parts for argument in ("--part", part)]).exit_code == 2

@@ -84,7 +84,7 @@ def test_a_gap_between_checkpoints_is_an_outage(fresh_engine, late_by_seconds, h
     assert may_release(engine)
 
 
-def test_without_checkpoints_one_outage_grows_and_other_work_continues(fresh_engine):
+def test_unavailable_checkpoint_stream_is_recorded_as_one_outage_and_releases_continue(fresh_engine):
     engine = fresh_engine
     marks = Marks()
     relay = HighWater(engine, marks, interval=INTERVAL)
@@ -128,7 +128,7 @@ def test_restore_recovers_lost_outages_and_starts_one_at_the_last_checkpoint(cop
         assert starts(engine) == [now - timedelta(hours=2), now - timedelta(hours=1), checkpoint]
 
 
-def test_an_api_check_on_a_restored_database_waits_for_its_first_checkpoint(copies):
+def test_failed_api_check_is_not_recorded_until_a_restored_database_has_a_checkpoint(copies):
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()

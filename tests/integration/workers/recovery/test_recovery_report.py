@@ -65,10 +65,13 @@ def test_transfer_known_to_both_sides_is_not_reported_in_any_state(
 
 
 @pytest.mark.parametrize("state", ["checking", "pending"])
-def test_resent_withdrawal_without_a_transfer_yet_is_known(
+def test_lost_payout_is_no_longer_reported_once_its_resent_withdrawal_is_in_progress(
     cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank, state: str
 ) -> None:
-    """It awaits its password check, manual review or cooling-off, and is sent under the id the bank knows."""
+    """
+    The resent withdrawal has no transfer yet, because it awaits its password check or a review. Its
+    transfer will have the id that the bank already knows.
+    """
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
@@ -86,10 +89,13 @@ def test_resent_withdrawal_without_a_transfer_yet_is_known(
     assert reported(cli, bank) == {}
 
 
-def test_withdrawal_refused_on_resend_is_reported_as_paid(
+def test_lost_payout_whose_resent_withdrawal_is_refused_is_reported_as_paid_though_refused(
     cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
-    """Its money was not released again yet, and a refusal is final."""
+    """
+    The resent withdrawal is refused because its money has not been released again since the
+    restore. A refusal is final, so operators must see that the bank paid it.
+    """
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=3_999)
@@ -99,7 +105,7 @@ def test_withdrawal_refused_on_resend_is_reported_as_paid(
     assert reported(cli, bank) == {id_: "transfer_paid_though_refused"}
 
 
-def test_transfer_that_ends_during_the_report_is_not_reported(
+def test_transfer_that_settles_while_the_report_runs_is_not_reported(
     cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
     """The transfer settles and is booked after the bank's list is read, but before the database is."""

@@ -40,7 +40,7 @@ def paid_by(bank, end_to_end_id, amount):
 
 
 @pytest.mark.parametrize("booking", ["shop deposit", "book interest", "book funding", "suspense return"])
-def test_a_credit_is_listed_until_it_is_booked(cli, make_harness, bank, booking):
+def test_unmatched_credit_stays_in_the_recovery_report_until_it_is_booked(cli, make_harness, bank, booking):
     harness = make_harness(bank)
     credit = a_credit(harness)
     finding = find_finding(cli, credit["bank_reference"])
@@ -52,7 +52,7 @@ def test_a_credit_is_listed_until_it_is_booked(cli, make_harness, bank, booking)
     assert find_finding(cli, credit["bank_reference"]) is None
 
 
-def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(cli, make_harness, bank):
+def test_write_off_clears_the_finding_of_a_paid_refund_that_was_rejected_when_resent(cli, make_harness, bank):
     harness = make_harness(bank)
     shop = harness.a_shop()
     refund = fresh("r")

@@ -47,7 +47,7 @@ def test_data_loss_records_no_stream_gap_if_the_relay_stayed_connected(copies, r
     assert lose_data(copies, relay, survives=survives).gap is None
 
 
-def test_a_lost_connection_before_the_loss_is_a_gap(copies, engine, relay):
+def test_data_loss_records_a_stream_gap_if_the_broker_connection_dropped_earlier(copies, engine, relay):
     relay._stream.close()
     restarted_at = now(engine)
     relay.compare_and_mark()
@@ -56,12 +56,14 @@ def test_a_lost_connection_before_the_loss_is_a_gap(copies, engine, relay):
     assert f"{loss.gap.since:%H:%M:%S}" in describe_unresolved_loss([loss])
 
 
-def test_connection_lost_after_the_last_checkpoint_is_a_gap(copies, relay):
+def test_data_loss_records_a_stream_gap_if_the_connection_dropped_after_the_last_checkpoint(copies, relay):
     assert lose_data(copies, relay, meanwhile=relay._stream.close, survives=True).gap is not None
 
 
 @pytest.mark.parametrize("other_stays", [True, False])
-def test_a_relays_start_is_a_gap_unless_another_stayed_connected(copies, engine, relay, other_stays):
+def test_data_loss_records_a_stream_gap_at_a_relays_start_unless_another_stayed_connected(
+    copies, engine, relay, other_stays
+):
     new = copies.relay(engine)
     new.compare_and_mark()
     if other_stays:
@@ -70,7 +72,9 @@ def test_a_relays_start_is_a_gap_unless_another_stayed_connected(copies, engine,
 
 
 @pytest.mark.parametrize("behind", [None, RETAINED_QUEUES[0], RETAINED_QUEUES[-1]])
-def test_a_gap_counts_until_every_queue_is_processed_past_it(copies, engine, relay, behind, monkeypatch):
+def test_data_loss_records_a_stream_gap_unless_every_queue_was_processed_past_it(
+    copies, engine, relay, behind, monkeypatch
+):
     monkeypatch.setattr("workers.recovery.data_loss_detection.RECOVERY", timedelta(0))
     relay._stream.close()
     relay.compare_and_mark()
@@ -80,7 +84,7 @@ def test_a_gap_counts_until_every_queue_is_processed_past_it(copies, engine, rel
     assert (lose_data(copies, relay).gap is None) == (behind is None)
 
 
-def test_an_unprocessed_gap_is_carried_into_the_next(copies, engine, relay):
+def test_consecutive_unprocessed_stream_gaps_are_recorded_from_the_start_of_the_first(copies, engine, relay):
     first_at = now(engine)
     for _ in range(2):
         relay = copies.relay(engine)

@@ -47,7 +47,7 @@ def test_relay_catches_up_oldest_first_after_a_day_of_downtime(engine: Engine, b
 
 
 @pytest.mark.parametrize(("due_in", "is_left_over"), [("-1 s", True), ("50 s", False), ("1 day", True)])
-def test_unpublished_row_is_left_over_unless_within_its_grace_period(
+def test_relay_takes_an_unpublished_outbox_row_unless_it_is_within_its_grace_period(
     engine: Engine, harness: Harness, backlog: list[int], due_in: str, *, is_left_over: bool
 ) -> None:
     harness.execute(f"UPDATE outbox SET next_attempt_at = clock_timestamp() + interval '{due_in}'")
@@ -59,7 +59,10 @@ def test_unpublished_row_is_left_over_unless_within_its_grace_period(
 
 @pytest.mark.usefixtures("backlog")
 def test_grace_period_starts_at_the_end_of_a_long_transaction(engine: Engine, harness: Harness) -> None:
-    """Otherwise the relay publishes them too, and shops get the events of every large batch twice."""
+    """
+    Otherwise the relay would publish the transaction's outbox rows as well as the worker, and shops
+    would get the events of every large batch twice.
+    """
     harness.execute("DELETE FROM outbox")
     with Transactions(engine, after_commit=lambda _rows: None, grace_seconds=60).begin() as work:
         work.connection.execute(text("SELECT pg_sleep(0.2)"))

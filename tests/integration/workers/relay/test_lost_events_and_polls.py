@@ -83,7 +83,7 @@ def test_a_retried_event_is_resent_until_it_is_answered(harness, ingress, order)
     assert resent_after(harness, 3_600) == []
 
 
-def test_deferral_resets_the_resend_time_and_keeps_the_replay_exchange(harness, ingress, order):
+def test_deferring_an_event_postpones_its_resend_and_keeps_its_exchange(harness, ingress, order):
     keep_failed(harness.engine, ingress, order)
     keep_deferred(harness.engine, [(replace(order, exchange=ROUTING_EXCHANGE), timedelta(seconds=60))])
     assert resent_after(harness, 60) == []
@@ -102,14 +102,16 @@ def test_dead_lettered_event_is_not_resent(harness, ingress, order):
 
 
 @pytest.mark.parametrize(("is_sealed", "left"), [(True, 0), (False, 1)])
-def test_a_sealed_message_is_kept_for_at_most_seven_days(harness, ingress, order, is_sealed, left):
+def test_pending_message_with_encrypted_content_is_deleted_after_seven_days(
+    harness, ingress, order, is_sealed, left
+):
     keep_failed(harness.engine, ingress, order)
     week_ago = "UPDATE pending_messages SET is_sealed = :sealed, stored_at = stored_at - interval '7 days'"
     harness.execute(week_ago, sealed=is_sealed)
     assert count_pending_after_cleanup(harness) == left
 
 
-def test_the_gauge_measures_a_deferred_event_whose_queue_has_caught_up(harness, order):
+def test_deferral_gauge_shows_an_events_age_even_after_its_queue_has_caught_up(harness, order):
     with harness.backlog(order.queue_name):
         harness.send_buyer_requests(dispute_opened(harness.a_shop(), order_data(), dispute_id="d-1"))
     harness.execute("UPDATE pending_events SET first_seen_at = first_seen_at - interval '1 day'")

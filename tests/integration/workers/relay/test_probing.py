@@ -33,7 +33,10 @@ QUEUE = "escrow.dispute"
 def test_watermark_advances_in_a_backlog_but_never_past_an_unfinished_message(
     broker_url, database_url, monkeypatch
 ):
-    """RabbitMQ 4.3 delivers the probe after later default-priority messages (docs/internals/messaging.md)."""
+    """
+    On RabbitMQ 4.3, later messages of default priority overtake the probe that advances the
+    watermark. See docs/internals/messaging.md.
+    """
     monkeypatch.setattr(probing, "STALLED_SECONDS", 0)
     declaring.apply(broker_url, DAY_SECONDS)
     settings = SimpleNamespace(broker_url=broker_url, broker_requeue_seconds=140, publish_timeout_seconds=30)
@@ -86,7 +89,11 @@ def test_watermark_advances_in_a_backlog_but_never_past_an_unfinished_message(
 def test_watermark_waits_for_a_message_that_a_replaced_consumer_requeued(
     make_vhost, database_url, monkeypatch
 ):
-    """The replaced consumer itself is not awaited. These are backlog probes, which rely on leases alone."""
+    """
+    The watermark does not wait for the closed consumer, only for the message that it returned to
+    the queue. The probes carry no consumer count, as in a backlog, so only leases show who is
+    consuming.
+    """
     monkeypatch.setattr(queue_progress, "RETURN_SECONDS", 0)
     monkeypatch.setattr("infra.rabbitmq.session._REPLY_SECONDS", 30)
     url = make_vhost()
@@ -147,7 +154,7 @@ def test_watermark_waits_for_a_message_that_a_replaced_consumer_requeued(
 def test_probes_wait_a_bounded_time_for_quarantined_messages_to_be_recorded(
     make_vhost, database_url, monkeypatch
 ):
-    """One of them may be an unrouted dispute, which blocks nothing until it is recorded."""
+    """A quarantined message may be an unrouted dispute, which blocks no release until it is recorded."""
     url = make_vhost()
     declaring.apply(url, DAY_SECONDS)
     settings = SimpleNamespace(broker_url=url, broker_requeue_seconds=140, publish_timeout_seconds=30)
@@ -208,7 +215,7 @@ def flooded(make_vhost, database_url, monkeypatch):
         yield prober, probes_at
 
 
-def test_quarantine_wait_restarts_after_a_pause(flooded):
+def test_probes_wait_for_quarantined_messages_anew_after_a_pause_in_probing(flooded):
     prober, probes_at = flooded
     assert not probes_at(0)
     assert [*map(probes_at, (60, 64, 68, 72))] == [False, False, False, True]
@@ -217,7 +224,7 @@ def test_quarantine_wait_restarts_after_a_pause(flooded):
     assert [*map(probes_at, (3600, 3604, 3608, 3612))] == [False, False, False, True]
 
 
-def test_quarantine_wait_expires_despite_slow_rounds(flooded):
+def test_wait_for_quarantined_messages_expires_even_if_probing_is_slow(flooded):
     _, probes_at = flooded
     with capture_logs() as logs:
         assert [second for second in range(0, 42, 6) if probes_at(second)] == [18, 36]
@@ -226,7 +233,7 @@ def test_quarantine_wait_expires_despite_slow_rounds(flooded):
     assert by_event["work_waits_for_queue"]["quarantined"] == 1
 
 
-def test_failed_depth_checks_do_not_restart_the_quarantine_wait(flooded, monkeypatch):
+def test_failed_queue_depth_checks_do_not_restart_the_wait_for_quarantined_messages(flooded, monkeypatch):
     prober, probes_at = flooded
     for second in (0, 4, 8):
         assert not probes_at(second)

@@ -103,8 +103,8 @@ def test_failing_scan_job_does_not_stop_the_other_jobs(harness: Harness) -> None
     assert {"hold.released", "payout.settled"} <= {emitted.type for emitted in harness.emitted}
 
 
-def test_recently_funded_or_resent_hold_is_not_resent(harness: Harness) -> None:
-    """Its command may still be in flight, and duplicates could flood the queue."""
+def test_overdue_scan_resends_no_release_for_a_hold_just_funded_or_just_resent(harness: Harness) -> None:
+    """The hold's release command may still be in flight, and duplicates could flood the queue."""
     a_due_hold_without_timer(harness, harness.a_shop())
     harness.commands = []
     harness.execute(
@@ -156,7 +156,9 @@ def no_recent_release(harness):
         )
 
 
-def test_lost_release_causes_a_warning_while_other_releases_are_on_time(harness, no_recent_release):
+def test_lost_release_command_causes_a_warning_while_other_holds_are_released_on_time(
+    harness, no_recent_release
+):
     for _ in range(2):
         a_due_hold_without_timer(harness, shop := harness.a_shop())
         punctual = harness.value("SELECT hold_id FROM holds WHERE shop_id = :shop", shop=shop)
@@ -168,7 +170,10 @@ def test_lost_release_causes_a_warning_while_other_releases_are_on_time(harness,
 
 
 def test_late_release_with_a_recent_command_is_resent_without_a_warning(harness, no_recent_release):
-    """As when it has waited for a long statement, and a worker has just received it again."""
+    """
+    A recent command shows that the release is not lost. It may, for example, have waited for a long
+    bank statement to be booked.
+    """
     hold_id = a_hold_that_is_a_minute_late(harness)
     send_release(harness, hold_id)
     assert warnings_of_a_scan_that_resends(harness, hold_id) == []
@@ -217,10 +222,13 @@ def test_scan_skips_a_hold_that_a_worker_has_locked(harness: Harness) -> None:
     harness.run()
 
 
-def test_payment_that_commits_late_is_found_by_the_second_pass(
+def test_overdue_scan_finds_a_payment_that_commits_late_on_its_second_pass(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Rereading every payment in each round for five minutes would cost more than booking it did."""
+    """
+    The scan rereads payments only after a delay. Rereading five minutes of payments on every scan
+    would cost more than booking them did.
+    """
     shop = harness.a_shop()
     harness.send_orders(order_paid(shop, order_data()), order_paid(shop, order_data()))
     with harness.engine.connect() as relay:
@@ -255,7 +263,7 @@ def test_backlog_of_payments_is_scanned_in_pages(harness: Harness, monkeypatch: 
     harness.run()
 
 
-def test_forbidden_queue_raises_an_alert_and_pauses_until_permitted(harness: Harness) -> None:
+def test_overdue_scan_alerts_and_resends_nothing_while_access_to_a_queue_is_refused(harness: Harness) -> None:
     an_order_without_holds(harness, harness.a_shop())
 
     def refused(queue: str) -> int:
@@ -271,8 +279,11 @@ def test_forbidden_queue_raises_an_alert_and_pauses_until_permitted(harness: Har
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 0
 
 
-def test_refusal_is_distinguished_from_an_unavailable_queue(broker_url: str) -> None:
-    """RabbitMQ 4.3 refuses a relay without a right on the queue. The scan must not then stop silently."""
+def test_queue_depth_check_raises_on_refused_access_but_not_on_a_missing_queue(broker_url: str) -> None:
+    """
+    RabbitMQ 4.3 refuses the check if the relay has no permission on the queue. Treating the refusal
+    as an unknown depth would stop the overdue scan silently.
+    """
     reply = pika.exceptions.ChannelClosedByBroker(403, "ACCESS_REFUSED")
     with (
         mock.patch.object(BlockingChannel, "queue_declare", side_effect=reply),

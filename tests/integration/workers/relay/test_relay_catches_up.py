@@ -117,7 +117,10 @@ def test_timer_delayed_by_an_outage_fires_at_its_original_time(
 
 
 def test_unpublishable_outbox_row_does_not_block_the_others(database_url: str, broker_url: str) -> None:
-    """For example, its delay is too long or it cannot be signed. As the oldest, it is in every round."""
+    """
+    A row is unpublishable if, for example, its delay is too long. The oldest row is read first, so
+    such a row could otherwise block all later ones.
+    """
     with a_relay(database_url, broker_url) as relay:
         with relay.engine.begin() as connection:
             connection.execute(

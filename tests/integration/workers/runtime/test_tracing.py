@@ -208,7 +208,7 @@ def test_one_trace_leads_from_the_shops_message_to_the_payout(traced: TracedSyst
 
 
 def test_orders_of_one_batch_keep_their_own_traces(traced: TracedSystem) -> None:
-    """From the first step on, one internal message carries all of them."""
+    """The orders share one internal `hold_funds` message, whose span links to each order's trace."""
     shop = traced.system.a_shop("--funding", "announced")
     traces = [a_traceparent() for _ in range(3)]
     orders = [order_data() for _ in traces]
@@ -295,7 +295,10 @@ def test_failed_span_shows_the_error_type_but_no_values(
 def test_trace_continues_when_the_relay_publishes_for_a_worker(
     traced: TracedSystem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As after a worker is killed between commit and publishing."""
+    """
+    The relay publishes a worker's messages if the worker is killed between committing and
+    publishing.
+    """
     for process in traced.processes:
         monkeypatch.setattr(process.transactions, "_after_commit", lambda _rows: None)
     shop = traced.system.a_shop("--funding", "announced")
@@ -310,7 +313,10 @@ def test_trace_continues_when_the_relay_publishes_for_a_worker(
 def test_a_worker_sends_its_spans_to_the_collector(
     traced: TracedSystem, outside: System, tmp_path: Path
 ) -> None:
-    """A real worker process, with its settings, its span exporter and the last flush on stop."""
+    """
+    The test starts a real worker process, to cover its settings, its span exporter and the final
+    flush when it stops.
+    """
     received: list[ResourceSpans] = []
 
     class Collector(BaseHTTPRequestHandler):

@@ -47,8 +47,10 @@ def engine(settings: Settings) -> Iterator[Engine]:
     engine.dispose()
 
 
-def test_startup_waits_for_a_database_lost_between_two_queries(engine: Engine, settings: Settings) -> None:
-    """Exiting would need a restart, although the database may be back a second later."""
+def test_startup_waits_if_the_database_connection_drops_between_two_queries(
+    engine: Engine, settings: Settings
+) -> None:
+    """The database may be back a second later, whereas a worker that exits has to be restarted."""
     asked: list[str] = []
 
     def go_away(_connection: Any, _cursor: Any, statement: str, *_rest: Any) -> None:
@@ -64,7 +66,9 @@ def test_startup_waits_for_a_database_lost_between_two_queries(engine: Engine, s
     assert lines[0]["because"] == "the connection is lost"
 
 
-def test_database_with_another_day_length_is_refused_at_once(engine: Engine, settings: Settings) -> None:
+def test_startup_fails_at_once_if_the_database_has_another_protection_day_length(
+    engine: Engine, settings: Settings
+) -> None:
     other = settings.model_copy(update={"protection_day_seconds": 2})
     with pytest.raises(WrongDeployment, match="HOLDFAST_PROTECTION_DAY_SECONDS"):
         await_deployment(engine, other)
@@ -85,7 +89,10 @@ def test_startup_waits_for_a_table_locked_by_a_migration(engine: Engine, setting
 def test_payment_worker_consumes_bank_events_until_the_upgrade_is_finalized(
     engine: Engine, settings: Settings
 ) -> None:
-    """During an upgrade `bank-events` may not be running yet. Afterwards this login may not book them."""
+    """
+    During an upgrade the `bank-events` worker may not be running yet. After finalization the
+    payment worker's database login may no longer book bank events.
+    """
     publisher = Publisher(str(settings.broker_url), name="test")
     process = assemble(settings, engine, publisher)
     declare_actors(process)

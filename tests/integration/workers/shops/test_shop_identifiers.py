@@ -163,7 +163,7 @@ def test_each_currency_has_only_one_payout_account(cli: Holdfast) -> None:
     assert cli("bank", "account", "payouts", "sim", other).exit_code == 1
 
 
-def test_identifiers_cannot_be_registered_while_the_previous_release_may_run(
+def test_identifiers_cannot_be_registered_until_the_upgrade_is_finalized(
     cli: Holdfast, harness: Harness
 ) -> None:
     shop = harness.a_shop()
@@ -179,7 +179,10 @@ def test_identifiers_cannot_be_registered_while_the_previous_release_may_run(
 
 
 def test_trace_omits_another_shops_credit_with_the_same_reference(cli: Holdfast, harness: Harness) -> None:
-    """Two shops without prefixes, as earlier releases allowed, are funded under the same reference."""
+    """
+    Earlier versions allowed several shops without a reference prefix, so two shops' orders can have
+    the same reference.
+    """
     shops = [harness.a_shop(), harness.a_shop()]
     order = order_data()
     for shop in shops:

@@ -18,7 +18,7 @@ ROWS_READ = """
 """
 
 
-def test_delivery_round_does_not_read_the_whole_backlog(database_url):
+def test_fetching_due_webhooks_does_not_read_the_whole_backlog(database_url):
     sender_id = uuid4()
     rows_read = []
 

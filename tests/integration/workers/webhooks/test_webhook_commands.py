@@ -103,7 +103,10 @@ def test_reencryption_includes_webhook_secrets(a_shop, staff):
 
 
 def test_second_process_takes_over_deliveries_from_a_killed_one(a_shop, staff, start_webhooks):
-    """While no process runs, `doctor`, the to-do list and `webhook test` report that."""
+    """
+    The test also checks that `doctor`, the to-do list and `webhook test` report when no webhook
+    process is running.
+    """
     shop = a_shop().connect()
     assert [finding.level for finding in check_webhooks()] == ["error"]
     assert "webhooks" in staff.browser(staff.ada).read("/todo?kind=stopped_processes")

@@ -207,7 +207,7 @@ def test_remove_returns_undelivered_events_to_the_queue_and_stops_consuming(a_sh
     wait_until(lambda: shop.queue_state() == (1, 0), what="a new event stays in the queue")
 
 
-def test_discard_keeps_the_queue_empty_and_sends_nothing(a_shop):
+def test_discard_mode_empties_the_shops_queue_and_sends_no_webhook(a_shop):
     shop = a_shop()
     shop.emit(5)
     assert "secret" not in shop.must("set", "--discard")
@@ -237,7 +237,7 @@ def test_discarded_events_can_be_replayed_after_a_switch_to_amqp(a_shop, staff):
 
 
 def test_event_with_a_lost_message_is_delivered_from_the_database(a_shop, staff):
-    """As after a restore that lost the delivery row of an acknowledged message."""
+    """A restore can lose an event's delivery row after its broker message has been acknowledged."""
     shop = a_shop().connect()
     shop.store(age=timedelta(hours=2))
     shop.store()

@@ -49,7 +49,9 @@ def test_time_in_a_backlog_does_not_lengthen_the_retry_delay(a_shop):
 
 
 @pytest.mark.parametrize("first_failed_at", ["NULL", "now() - interval '9 days'"])
-def test_missing_or_stale_first_failure_time_falls_back_to_queue_time(a_shop, first_failed_at):
+def test_retry_delay_counts_from_queueing_if_the_first_failure_time_is_missing_or_stale(
+    a_shop, first_failed_at
+):
     shop = a_shop().connect()
     fail_once(shop)
     retry_now(shop, f"queued_at = now() - interval '1 hour', first_failed_at = {first_failed_at}")
@@ -72,7 +74,7 @@ def test_other_successes_bring_a_retry_forward_at_most_five_times(a_shop):
     [(0, 1_800), (50, 1_800), (56, 59)],
     ids=["breaker closed", "breaker open", "shorter than the breaker's wait"],
 )
-def test_a_success_in_flight_does_not_shorten_retry_after(a_shop, failure_score, seconds):
+def test_success_of_an_earlier_request_does_not_shorten_a_retry_after_pause(a_shop, failure_score, seconds):
     shop = a_shop().connect()
     shop.receiver.answer = shop.receiver.hang
     slow = shop.emit()

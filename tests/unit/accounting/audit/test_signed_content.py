@@ -86,7 +86,7 @@ def models_in(annotation):
 
 
 @EACH_HASH
-def test_a_hash_has_the_fields_of_its_model(check, type_):
+def test_audit_hashes_the_same_fields_as_the_events_model_in_the_same_order(check, type_):
     fields = list(content_fields(INBOUND[type_]))
     expected = {tuple(fields), tuple(name for name in fields if name != TRIED_WITHOUT.get(type_))}
     assert {tuple(spelled.fields) for spelled in SPELLED[check] if spelled.type_ == type_} == expected
@@ -99,7 +99,7 @@ def test_a_hash_leaves_out_an_optional_field_that_is_absent(check, type_):
 
 
 @pytest.mark.parametrize("check", sorted({check for check, _ in HASHED}))
-def test_nested_objects_have_the_fields_of_their_models(check):
+def test_audit_hashes_nested_objects_with_the_fields_of_their_models(check):
     models = [
         model
         for type_ in {spelled.type_ for spelled in SPELLED[check]} - {None}
@@ -120,7 +120,7 @@ def test_stored_splits_are_the_json_that_was_hashed():
     assert f'{{"splits":{order.splits_json()}}}' == order.model_dump_json(exclude_none=True)
 
 
-def test_every_hash_of_the_audit_is_read():
+def test_every_content_hash_in_the_audits_sql_is_covered_by_these_tests():
     for check in CHECKS:
         hashes = [spelled for spelled in SPELLED[check.name] if spelled.type_]
         assert len(hashes) == check.statement.count("chr(10)"), f"{check.name}: use `_content_hash`"

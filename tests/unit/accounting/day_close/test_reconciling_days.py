@@ -63,7 +63,7 @@ def test_past_business_day_without_a_statement_is_missing(
         (501, None, True, True),
     ],
 )
-def test_skipped_day_needs_continuous_balances_and_numbers_or_non_daily_statements(
+def test_day_between_statements_is_missing_unless_balances_and_numbers_or_calendar_explain_it(
     opening, number, is_missing_if_daily, is_missing_otherwise
 ):
     statements = [closed(18, closing=500, number=41), closed(22, opening=opening, number=number)]
@@ -81,8 +81,11 @@ def test_days_after_the_last_statement_are_flagged_only_if_statements_are_daily(
         assert [day.day for day in found] == missing
 
 
-def test_holidays_are_those_of_the_currencys_banks() -> None:
-    """TARGET is closed on 25 and 26 December; of other currencies only weekends are known."""
+def test_target_holiday_needs_no_statement_only_for_euro_accounts() -> None:
+    """
+    TARGET, the euro payment system, is closed on 25 December. For other currencies only weekends
+    count as closed by default.
+    """
     after = date(2026, 12, 29)
     assert date(2026, 12, 25) not in days_without_statement(an_account("EUR"), [closed(23)], today=after)
     assert date(2026, 12, 25) in days_without_statement(an_account("CHF"), [closed(23)], today=after)
@@ -94,7 +97,7 @@ def test_closed_account_needs_no_statement() -> None:
 
 
 def test_statements_of_one_day_are_ordered_by_their_balances() -> None:
-    """Banks need not number them, and events come in any order."""
+    """Banks need not number their statements, and statements can arrive in any order."""
     before = closed(18, opening=0, closing=5)
     of_day = [closed(21, opening=5, closing=9), closed(21, opening=9, closing=2), closed(21, opening=2)]
     for emitted in permutations(of_day):

@@ -55,7 +55,7 @@ def test_a_clawback_from_one_seller_keeps_the_other_sellers_hold_backed():
     assert allocated(60, reversed=60, recovered=60, held=40) == unfunded(lost=60)
 
 
-def test_only_a_reversed_loss_not_yet_recovered_awaits_a_clawback():
+def test_clawback_is_expected_only_for_a_loss_from_a_reversal_that_is_not_yet_recovered():
     assert allocated(100, reversed=100, held=40) == unfunded(held=40, lost=60, to_claw_back=60)
     assert allocated(100, reversed=100, recovered=30).to_claw_back_minor == 70
     assert allocated(100).to_claw_back_minor == 0
@@ -82,7 +82,7 @@ def test_allocation_sums_to_the_missing_amount_and_overdraws_no_account(missing,
     assert all(0 <= part <= balances.get(name, missing) for name, part in parts.items())
 
 
-def test_allocations_of_two_orders_can_be_added():
+def test_adding_two_orders_allocations_of_missing_money_sums_each_account():
     assert allocated(100, held=40) + allocated(5, held=5) == unfunded(held=45, lost=60)
 
 
@@ -141,11 +141,11 @@ def test_simultaneous_clawbacks_share_a_reversal_and_later_ones_get_the_remainde
     assert clawed(*cart, reversed_minor=50) == ClawedBack(bears)
 
 
-def test_deduction_applies_only_to_each_holds_first_clawback():
+def test_providers_deduction_applies_only_to_each_holds_first_clawback():
     assert clawed(clawback(50, deducted=50), clawback(150, deducted=50, hour=8)) == ClawedBack(0, 5)
 
 
-def test_the_shop_bears_no_more_than_was_deducted_for_the_order():
+def test_shops_share_of_clawbacks_is_capped_by_the_providers_deduction_for_the_order():
     cart = (clawback(100, seller=seller, withdrawable=0, deducted=150) for seller in ("anna", "bert"))
     assert clawed(*cart) == ClawedBack(0, 150)
 
@@ -158,7 +158,7 @@ def owed(*shops):
     return {name: amount for name, amount in sum_requirement(shops, 0).items() if amount}
 
 
-def test_every_component_but_clearing_is_shown_when_it_is_0():
+def test_requirement_lists_every_component_except_clearing_even_when_zero():
     empty = ("available", "in_payout", "shop_in_payout", "received", "held", "refundable", "shops")
     assert sum_requirement([], 7) == dict.fromkeys(empty, 0) | {"suspense": 7}
 
@@ -184,6 +184,6 @@ def test_deduction_of_a_quarter_lowers_the_requirement_by_a_quarter():
     assert found == {"available": 180, "shops": 15, "clearing": -45}
 
 
-def test_the_shop_bears_negative_clearing_that_is_not_in_transit():
+def test_negative_clearing_beyond_the_amount_in_transit_reduces_the_shops_balance():
     found = owed(shop(in_transit=30, refundable=30, clearing=-45, fees=20))
     assert found == {"refundable": 30, "clearing": -30, "shops": 5}

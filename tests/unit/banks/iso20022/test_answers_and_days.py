@@ -52,7 +52,7 @@ def test_payment_after_the_cut_off_executes_on_the_next_business_day(now: dateti
     assert DAYS.execution_day(now) == day
 
 
-def test_last_due_write_time_skips_the_weekend() -> None:
+def test_last_scheduled_write_time_before_monday_morning_is_on_friday() -> None:
     monday_morning = datetime(2026, 12, 21, 7, tzinfo=UTC)
     assert last_due(monday_morning, [time(10), time(14)], DAYS) == datetime(2026, 12, 18, 13, tzinfo=UTC)
 
@@ -94,7 +94,7 @@ def test_each_break_between_consecutive_statements_is_reported(
 
 
 @pytest.mark.parametrize(("name", "days"), [("uk", 27), ("german", math.inf)])
-def test_the_connector_reports_how_long_its_holidays_last(name, days):
+def test_connector_reports_the_time_until_its_holiday_calendar_runs_out(name, days):
     profile = read_profile(CHECKOUT / "examples" / "banks" / f"{name}.toml")
     last = max(profile.days.holidays or [date(2027, 1, 1)])
     report_holidays(profile, datetime.combine(last - timedelta(days=27), time(9), UTC))

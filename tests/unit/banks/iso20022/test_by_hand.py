@@ -83,7 +83,7 @@ def berlin(text):
     ],
     ids=["an hour", "over a weekend", "within one", "over Easter", "as summer time ends", "in the future"],
 )
-def test_a_wait_counts_only_business_days(since, until, hours):
+def test_elapsed_business_time_excludes_weekends_and_holidays(since, until, hours):
     assert DAYS.business_seconds(berlin(since), berlin(until)) == hours * 3_600
 
 

@@ -134,7 +134,7 @@ def test_batch_without_details_settles_its_file_if_the_total_matches(read) -> No
         (iso.Entry("10.00", "DBIT", end_to_end_id="w-1", code="PMNT/RCDT/ESCT"), OURS, "reversal"),
     ],
 )
-def test_foreign_payment_that_quotes_our_transfer_does_not_affect_it(
+def test_unrelated_entry_is_not_classified_as_our_transfer_just_because_it_quotes_its_id(
     read,
     entry: iso.Entry,
     transfer: OurTransfer,
@@ -162,8 +162,11 @@ def test_batch_debit_settles_only_undebited_transfers_that_match_its_total(read)
     assert [line.settles for line in lines_of(whole, known)] == ["w-1", "w-2"]
 
 
-def test_details_of_one_transaction_do_not_apply_to_the_whole_entry(read) -> None:
-    """Otherwise 1.00 with the reference of an order of 1,000.00, plus 999.00 from others, would pay it."""
+def test_reference_of_one_transaction_is_not_applied_to_the_whole_batch_entry(read) -> None:
+    """
+    Otherwise an order of 1,000.00 could be funded by 1.00 with its reference, batched with 999.00
+    from other payers.
+    """
     entry = read(iso.Entry("1000.00", text=["ACME-1"], parts=[("a", "1.00"), ("b", "10.12345")]))
     [line] = lines_of(entry)
     assert (line.amount_minor, line.bank_reference) == (100_000, "")
@@ -178,7 +181,10 @@ def test_two_batch_parts_with_one_id_settle_the_transfer_once(read) -> None:
     ("named", "collecting"), [("0000202051", ""), (iso.OURS, ""), ("9000202051", "9000202051")]
 )
 def test_own_ibans_account_number_is_not_a_collection_account(read, named: str, collecting: str) -> None:
-    """Otherwise a credit to a shop's account would count for a collection account that no shop has."""
+    """
+    Otherwise a credit that names the domestic number of our own IBAN would be attributed to a
+    collection account that no shop has.
+    """
     [line] = lines_of(read(iso.Entry("10.00", payee=named)))
     assert line.collection_account == collecting
 

@@ -67,7 +67,7 @@ def names(path):
     ],
     ids=range(14),
 )
-def test_text_is_read_whatever_the_file_declares(file, content):
+def test_xml_is_decoded_correctly_even_if_it_declares_the_wrong_encoding(file, content):
     assert format_of(file(content)) is Format.XML
     assert names(file(content)) == ["Jürgen Groß"]
 
@@ -153,7 +153,7 @@ def test_archive_is_unpacked_without_metadata_files_or_folder_paths(file, folder
     assert [path.read_bytes() for path in folder.iterdir()] == [UTF8] * len(expected)
 
 
-def test_a_damaged_member_is_named_and_the_others_are_unpacked(file, folder):
+def test_damaged_archive_member_is_reported_and_the_others_are_unpacked(file, folder):
     content = zipped({"a.xml": UTF8, "b.xml.gz": gzip.compress(UTF8)[:-9], "c.xml": UTF8})
     unpacked = unpack(file(content), "day.zip", folder)
     assert unpacked.damaged == ["member day.b.xml can't be unpacked (it is damaged or incomplete)"]
@@ -171,7 +171,7 @@ def test_a_damaged_member_is_named_and_the_others_are_unpacked(file, folder):
         (lambda: zipped({"a.xml": UTF8})[:-30], "cannot be unpacked as an archive"),
     ],
 )
-def test_a_refused_archive_leaves_nothing(file, folder, pack, message):
+def test_refused_archive_leaves_no_unpacked_files(file, folder, pack, message):
     with pytest.raises(Unreadable, match=message):
         unpack(file(pack()), "day.zip", folder)
     assert list(folder.iterdir()) == []
@@ -179,7 +179,10 @@ def test_a_refused_archive_leaves_nothing(file, folder, pack, message):
 
 @pytest.mark.parametrize("padding", [0, *range(65_440, 65_520, 3)])
 def test_payers_text_in_cdata_is_never_parsed_as_markup(file, padding):
-    """The padding moves the end of a chunk across each part of the CDATA section."""
+    """
+    The file is read in chunks. The paddings make a chunk end at different places in the CDATA
+    section.
+    """
     text = "<!DOCTYPE html> </CstmrPmtStsRpt>"
     content = (
         f"<Document><BkToCstmrStmt>{' ' * padding}<Nm><![CDATA[{text}]]></Nm></BkToCstmrStmt></Document>"

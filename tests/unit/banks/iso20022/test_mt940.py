@@ -56,7 +56,7 @@ def lines(read):
         PLAIN.replace(b"\r\n-", b"\r\n:86:ACME-999999 is no text of the last entry\r\n-"),
     ],
 )
-def test_a_statement_is_read_in_every_wrapping(read, content):
+def test_statement_is_read_with_any_line_ending_encoding_or_swift_envelope(read, content):
     [(_, entry), (statement, _)] = read(content)
     assert (statement.account, statement.currency, statement.sequence) == (OURS, "EUR", 7)
     assert (statement.opening_minor, statement.closing_minor, statement.last_day) == (-100, 1150, DAY)
@@ -213,7 +213,7 @@ def test_subfield_separator_in_the_payers_text_cannot_set_the_payer_account(line
 
 
 @pytest.mark.parametrize("encoding", ["cp852", "utf-8-sig", "utf-16"])
-def test_the_named_encoding_applies_unless_the_file_shows_its_own(tmp_path, encoding):
+def test_configured_encoding_is_used_unless_the_file_has_a_byte_order_mark(tmp_path, encoding):
     (tmp_path / "file.sta").write_bytes(PLAIN.decode().replace("Jörg", "Łucja").encode(encoding))
     [(_, entry), _] = read_statements(tmp_path / "file.sta", "cp852")
     assert entry.details[0].debtor.name == "Łucja Fern"
@@ -230,7 +230,7 @@ def test_the_named_encoding_applies_unless_the_file_shows_its_own(tmp_path, enco
     ],
     ids=["times", "time in remarks", "break before amount", "break before type", "decimal points"],
 )
-def test_one_odd_line_does_not_refuse_the_statement(read, content):
+def test_statement_is_read_despite_stray_line_breaks_tag_like_text_or_decimal_points(read, content):
     [(_, entry), (statement, _)] = read(content)
     assert (entry.signed_minor, statement.closing_minor) == (1250, 1250)
     assert entry.details[0].text[0].startswith(A)

@@ -42,7 +42,7 @@ def test_cancellation_waits_three_business_days_after_execution_and_submission(
         ("2027-01-16T02:00", "2027-01-19T00:00"),
     ],
 )
-def test_debit_is_awaited_for_one_business_day(received_at, until):
+def test_wait_for_a_debits_assignment_ends_one_business_day_after_it_arrives(received_at, until):
     found = waits_until(datetime.fromisoformat(received_at).replace(tzinfo=UTC), TARGET)
     assert found == datetime.fromisoformat(until).replace(tzinfo=UTC)
 

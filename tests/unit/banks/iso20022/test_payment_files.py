@@ -169,7 +169,7 @@ AMERICAN = Payee(name="A", account="12345", bank_code="021000021", country="US",
         (replace(GERMAN, name="\U0003fff0"), 1, "EUR", {}, "BE22"),
     ],
 )
-def test_each_payment_gets_its_service_level_or_a_reason(
+def test_each_payment_gets_a_service_level_or_a_rejection_code(
     written, *, payee, amount, currency, changed, expected
 ):
     terms = WITH_ADDRESS.model_copy(update=changed)
@@ -207,7 +207,7 @@ def routed(payees, account=ACCOUNT, terms=WITH_ADDRESS):
     ("payees", "is_written"),
     [([GERMAN, Payee("A", "NL91ABNA0417164300")], False), ([GERMAN, SWISS], True), ([AMERICAN], True)],
 )
-def test_our_address_is_written_only_beyond_sepa_within_the_eea(written, payees, is_written):
+def test_our_address_is_written_only_if_a_payee_is_outside_the_eea(written, payees, is_written):
     assert ("Berlin" in written(routed(payees), WITH_ADDRESS)) is is_written
 
 
@@ -242,7 +242,7 @@ def test_an_odd_bank_code_beside_an_iban_does_not_void_the_file(written):
 
 @pytest.mark.parametrize(("scheme", "element"), [("BANK", "Cd"), ("SEPA", "Prtry")])
 @pytest.mark.parametrize("in_debtor", [False, True])
-def test_the_customer_id_has_its_scheme_and_issuer(written, scheme, element, in_debtor):
+def test_customer_id_is_written_with_its_scheme_and_issuer(written, scheme, element, in_debtor):
     options = {"customer_id_scheme": scheme, "customer_id_issuer": "A&B", "customer_id_in_debtor": in_debtor}
     expected = f"<Id>C-1</Id><SchmeNm><{element}>{scheme}</{element}></SchmeNm><Issr>A&amp;B</Issr>"
     assert written(FILE, WITH_ADDRESS.model_copy(update=options)).count(expected) == 1 + in_debtor
@@ -263,7 +263,7 @@ def test_local_instrument_is_written_only_for_the_profiles_default_service_level
         ("us", AMERICAN, ["USABA</Cd></ClrSysId><MmbId>123456780<", "<LclInstrm><Cd>CCD</Cd>"]),
     ],
 )
-def test_each_example_profile_pays_a_seller_at_home(written, name, payee, expected):
+def test_each_example_profile_writes_a_valid_domestic_payment(written, name, payee, expected):
     profile = read_profile(Path(__file__).parents[4] / "examples" / "banks" / f"{name}.toml")
     file = routed([replace(payee, name="Mäkelä")], profile.accounts[0], profile.payments)
     content = written(file, profile.payments)
@@ -379,7 +379,7 @@ def test_swiss_profile_that_requires_addresses_refuses_a_payee_without_one(writt
     assert "<TwnNm>Bern</TwnNm><Ctry>CH</Ctry></PstlAdr></Cdtr>" in content
 
 
-def test_the_remedy_for_austrian_banks_pays_all_of_sepa_without_our_address(written):
+def test_settings_suggested_for_austrian_banks_allow_sepa_payments_without_our_address(written):
     [warning] = national_profile(AUSTRIAN_IBAN, "EUR", **IN_VIENNA).warnings()
     named = tomllib.loads("\n".join(re.findall(r'\w+ = (?:false|"[^"]+")', warning)))
     profile = national_profile(AUSTRIAN_IBAN, "EUR", **named)

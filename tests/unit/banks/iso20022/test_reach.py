@@ -26,7 +26,7 @@ def route(profile, payee):
     return choose_route(payee, 100, profile.accounts[0], profile.payments)
 
 
-def test_the_minimal_profile_reaches_only_ibans_of_the_eea():
+def test_minimal_profile_can_pay_only_ibans_in_the_eea():
     reach = describe_reach(example("plain"))["currencies"]["EUR"]
     assert [reach["iban"].get(country) for country in ("DE", "NO", "GB", "TR")] == [False, False, None, None]
     assert reach["bank_account"] == {}
@@ -69,7 +69,7 @@ def test_the_lead_time_counts_business_days_after_the_cut_off(day, hour, expecte
     assert example("uk").days.execution_day(datetime(2027, 3, day, hour, tzinfo=UTC), 2) == expected
 
 
-def test_the_german_example_reaches_all_of_sepa_and_nothing_else():
+def test_german_example_profile_can_pay_ibans_in_exactly_the_sepa_countries():
     countries = describe_reach(example("german"))["currencies"]["EUR"]["iban"]
     assert set(countries) == SEPA_AREA
 

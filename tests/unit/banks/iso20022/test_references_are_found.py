@@ -38,7 +38,7 @@ def test_operating_account_reference_is_found_in_any_spelling(detail: Detail, re
     assert ReferenceFinder(PATTERNS).find(ENTRY, detail) == reference
 
 
-def test_a_pattern_may_have_groups() -> None:
+def test_reference_pattern_with_capture_groups_returns_the_whole_match() -> None:
     finder = ReferenceFinder(["(ACME|SHOP)-([0-9]{6})"])
     assert finder.find(ENTRY, Detail(text=("for SHOP-123456",))) == "SHOP-123456"
 
@@ -133,7 +133,10 @@ def test_a_repeated_entry_is_recognised_although_its_reference_was_respelled():
 
 @pytest.mark.parametrize("separator", [" ", "-"])
 def test_every_reference_in_groups_of_four_is_found_among_words(separator):
-    """Some references have a prefix that has valid check digits too."""
+    """
+    The first characters of some references have valid check digits too, so a search that stops
+    early would find the wrong reference.
+    """
     for number in range(1_000):
         reference = rf(f"ACME{number:08d}")
         text = f"Order {separator.join(wrap(reference, 4))}, thank you"

@@ -14,7 +14,7 @@ from infra.crypto.encryption import DecryptionFailed
 
 @pytest.mark.parametrize("failure", [OSError("disk full"), DecryptionFailed("the old key is missing")])
 def test_failed_loop_iteration_is_retried(failure: Exception) -> None:
-    """For example, the old key of a payee's data may be missing, and statements must still be read."""
+    """A failure, such as a missing decryption key for one payee, must not end the connector's thread."""
     stopping = threading.Event()
     rounds = []
 
@@ -43,7 +43,10 @@ def _log_of_one_round(failure: Exception) -> str:
 
 
 def test_a_database_error_is_logged_without_what_was_being_written() -> None:
-    """SQLAlchemy quotes the parameters, and PostgreSQL the row that it refuses."""
+    """
+    SQLAlchemy's errors quote the parameters and PostgreSQL's quote the refused row. Either can
+    contain an IBAN.
+    """
     iban = "DE89370400440532013000"
     refusal = CheckViolation(f"Failing row contains ({iban}).")
     logged = _log_of_one_round(IntegrityError("INSERT", {"account": iban}, refusal))

@@ -128,7 +128,10 @@ def test_flipped_bit_never_yields_an_amount_absent_from_the_file(
 
 
 def test_entry_in_another_currency_than_the_account_is_refused(file: Path) -> None:
-    """Many notifications state the currency only on their entries."""
+    """
+    Many notifications state no account currency, so each entry's currency is compared with the
+    profile.
+    """
     (file.parent / "bank.toml").write_text(PROFILE)
     profile = read_profile(file.parent / "bank.toml")
     for currency in ("EUR", "JPY"):

@@ -80,7 +80,7 @@ def test_a_duplicate_is_recognised_among_several_reasons(read):
     assert outcomes(parsed) == (HELD, HELD)
 
 
-def test_unlisted_payment_is_held_if_the_report_omits_counted_rejections(read):
+def test_unlisted_payment_is_held_if_the_report_counts_more_rejections_than_it_lists(read):
     count = b"</GrpSts><NbOfTxsPerSts><DtldNbOfTxs>2</DtldNbOfTxs><DtldSts>RJCT</DtldSts></NbOfTxsPerSts>"
     [parsed] = read(status_report("HF-1", "PART", payments=[("a", "RJCT")]).replace(b"</GrpSts>", count))
     assert outcomes(parsed) == (REJECTED, HELD)
@@ -108,7 +108,9 @@ def test_a_rejected_batch_belongs_to_the_file_that_its_id_names(read):
         ("RCVC", "PATC", 1, False),
     ],
 )
-def test_only_a_later_acceptance_ends_a_hold(code, held_with, minutes_later, expected):
+def test_payment_held_by_the_bank_is_cleared_only_by_a_later_acceptance_status(
+    code, held_with, minutes_later, expected
+):
     payment = SentPayment(
         end_to_end_id="a",
         state="pending",

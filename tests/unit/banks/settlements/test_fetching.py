@@ -261,7 +261,7 @@ def test_an_automatic_payout_that_is_not_itemised_is_an_error(provider, state, d
     assert "po_2 has failed" in output
 
 
-def test_earlier_start_date_applies_until_a_fetch_succeeds(provider):
+def test_earlier_start_date_still_fetches_old_payouts_after_a_failed_attempt(provider):
     first_payout(provider)["created"] = NOW - 90 * 86_400
     assert provider.fetch((*STRIPE[:-1], f"{datetime.now(UTC):%F}"))[:2] == (0, [])
     provider.failures["txn_1"] = [400]

@@ -58,13 +58,16 @@ def test_each_format_has_one_layout_and_a_sample():
 
 @EACH_LAYOUT
 def test_a_report_is_recognised_as_its_own_format(read, layout):
-    """Two shared column names would give it to an earlier layout."""
+    """
+    Layouts are tried in order, so a report that shares column names with an earlier layout could be
+    mistaken for that format.
+    """
     assert {data["format"] for data in read(SAMPLES[layout.format]).values()} == {layout.format}
 
 
 @EACH_LAYOUT
-def test_a_layout_loads_each_column_that_it_names(layout):
-    """Any other column reads as empty."""
+def test_every_column_that_a_layout_uses_is_listed_as_required_or_optional(layout):
+    """A column that is in neither list would silently be read as empty."""
     assert {layout.settlement, layout.currency, layout.provider} - {None} <= set(layout.required)
     named = {*layout.amounts, layout.account, layout.own_payout} - {None}
     assert named <= {*layout.required, *layout.optional}
@@ -79,7 +82,7 @@ def test_missing_required_column_is_refused_with_export_instructions(read, layou
 
 
 @EACH_FORMAT
-def test_each_format_gives_the_same_lines(read, report):
+def test_each_format_gives_the_same_report_entries(read, report):
     events = read(report)
     assert lines_of(events) == [
         ("chargeback", "pi_0", -4000, 1500, -5500),
@@ -164,7 +167,7 @@ def test_a_batch_number_with_decimals_is_the_same_batch(read):
     assert read(ADYEN.replace(",17\n", ",17.0\n")) == read(ADYEN)
 
 
-def test_equal_rows_without_an_id_are_separate_lines(read):
+def test_equal_rows_without_an_id_are_separate_report_entries(read):
     header, *rows = ADYEN.splitlines()
     refund = rows[2].replace("M3", "")
     fee = rows[4]
@@ -184,7 +187,7 @@ def test_an_unknown_category_is_left_for_manual_review(read):
     ],
     ids=["stripe", "adyen"],
 )
-def test_only_a_converted_payment_is_left_for_manual_review(read, report, converted):
+def test_currency_conversion_sends_a_payment_to_manual_review_but_not_a_chargeback(read, report, converted):
     expected = [("other", *line[1:]) if line[1] == "pi_2" else line for line in lines_of(read(report))]
     assert lines_of(read(converted)) == sorted(expected)
 
@@ -251,7 +254,7 @@ def test_the_docs_example_is_a_report_whose_ids_survive_a_spreadsheet(read):
     assert data["settlement_id"][0].isalpha()
 
 
-def test_each_settlement_is_cut_into_parts_that_repeat_its_totals(read):
+def test_every_event_of_a_large_settlement_carries_the_whole_settlements_totals(read):
     events = read(payments(2000) + "cards,s-2,x,fee,,0,1.00,-1.00,USD\n")
     assert len(lines_of(events)) == 2001
     totals = {(data["settlement_id"], data["net"], data["line_count"]) for data in events.values()}

@@ -207,7 +207,9 @@ def test_unanswered_transfer_is_still_executed_once(bank: Bank) -> None:
 
 
 @pytest.mark.parametrize("destination", ["d-1", IBAN, "DE89 3704 0044 0532 0130 00"])
-def test_a_behaviour_for_one_destination_leaves_the_others_alone(bank: Bank, destination: str) -> None:
+def test_rejection_configured_for_one_destination_does_not_affect_the_others(
+    bank: Bank, destination: str
+) -> None:
     bank.book.behave(BehaviourRequest(behaviour=Behaviour.REJECT, destination=destination))
     assert bank.book.submit(a_transfer("e-1")).answer["state"] == "rejected"
     other = {
@@ -225,12 +227,12 @@ def test_a_behaviour_for_one_destination_leaves_the_others_alone(bank: Bank, des
     assert bank.restart().submit(a_transfer("e-3")).answer["state"] == "settled"
 
 
-def test_every_credit_gets_a_statement_line_of_its_own(bank: Bank) -> None:
+def test_every_credit_gets_a_unique_statement_entry_id(bank: Bank) -> None:
     lines = bank.book.credit([a_credit(), a_credit()]) + bank.restart().credit([a_credit()])
     assert len(set(lines)) == 3
 
 
-def test_a_new_journal_never_repeats_the_statement_lines_of_an_old_one(bank: Bank, tmp_path: Path) -> None:
+def test_new_journal_does_not_reuse_the_statement_entry_ids_of_another(bank: Bank, tmp_path: Path) -> None:
     other = Bank(tmp_path / "other")
     assert bank.book.credit([a_credit()]) != other.book.credit([a_credit()])
     other.journal.close()

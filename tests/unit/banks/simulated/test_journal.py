@@ -81,7 +81,10 @@ def test_damage_before_the_last_line_stops_the_start_and_names_the_line(tmp_path
 
 
 def test_a_second_process_on_the_same_journal_is_refused(tmp_path: Path) -> None:
-    """Two processes with separate state would each move the same money."""
+    """
+    Two simulated banks on one journal would each keep their own state and could pay a transfer
+    twice.
+    """
     journal = _opened(tmp_path)
     with pytest.raises(CannotStart, match="another bank"):
         Journal(tmp_path)

@@ -56,7 +56,7 @@ def test_a_transfer_may_have_a_creditor_address() -> None:
     assert "Bahnhofstrasse" not in repr(request)
 
 
-def test_a_transfer_without_an_address_keeps_its_stored_content_hash() -> None:
+def test_content_hash_of_a_transfer_without_an_address_is_the_sha256_of_its_json() -> None:
     body = json.dumps(TRANSFER_JSON, separators=(",", ":")).encode()
     assert read_request(TRANSFER, body).content_hash() == hashlib.sha256(body).hexdigest()
 
@@ -105,5 +105,5 @@ def test_invalid_behaviour_is_refused_with_the_field_name(change: dict[str, obje
     assert refusal(BEHAVIOUR, change)["field"] == field
 
 
-def test_a_delay_may_be_a_whole_number() -> None:
+def test_delay_of_a_simulated_late_response_may_be_an_integer() -> None:
     assert read_request(BEHAVIOUR, b'{"behaviour": "late", "delay_seconds": 3}').delay_seconds == 3.0

@@ -44,7 +44,7 @@ def test_signature_matches_the_example_in_the_guide():
     assert KEY.sign("e-1", 1764111600, b"{}")["webhook-signature"] in GUIDE.read_text()
 
 
-def test_key_is_generated_once_and_private(tmp_path):
+def test_signing_key_file_is_generated_once_and_readable_only_by_its_owner(tmp_path):
     path = tmp_path / "acme.key"
     assert generate_key(path) == generate_key(path) == SigningKey.from_file(path).public_key
     assert path.stat().st_mode & 0o777 == 0o600
@@ -89,14 +89,14 @@ def test_bad_event_is_refused_before_it_is_published(data, event_id, message, op
     ],
 )
 @pytest.mark.parametrize("role", [Client, Publisher])
-def test_unusable_shop_file_is_explained(role, content, message, tmp_path):
+def test_unusable_shop_file_raises_an_error_that_states_the_cause(role, content, message, tmp_path):
     (tmp_path / "shop.json").write_bytes(content)
     with pytest.raises(BadKey, match=message):
         role.from_file(tmp_path / "shop.json")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_consumer_reads_a_file_from_any_editor_and_needs_no_signing_key(encoding, options, tmp_path):
+def test_consumer_loads_a_utf8_or_utf16_shop_file_without_a_signing_key(encoding, options, tmp_path):
     fields = json.loads(options["holdfast_keys"].read_text()) | {
         "shop": "acme",
         "broker_url": "amqp://x.invalid",
@@ -117,7 +117,7 @@ def test_every_error_survives_pickling():
         assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
 
 
-def test_only_direct_answers_are_linked_to_a_request():
+def test_answer_to_has_the_request_id_for_refund_accepted_but_not_for_refund_settled():
     def answer_to(type_, **data):
         return Event({"id": "1", "type": type_, "data": data}).answer_to
 
@@ -132,7 +132,7 @@ def test_a_creditor_reference_has_the_check_digits_of_iso_11649():
 
 
 @pytest.mark.parametrize("parts", [("AC-ME", 1), ("", 1), ("ACME", -1), ("ACME", True), ("ACME", 10**17)])
-def test_a_creditor_reference_takes_only_21_letters_and_digits(parts):
+def test_creditor_reference_refuses_an_invalid_prefix_or_order_number(parts):
     with pytest.raises(ValueError, match=r"prefix|order_number"):
         creditor_reference(*parts)
 
@@ -157,7 +157,7 @@ def _printed(raised):
     ],
     ids=range(7),
 )
-def test_secret_in_place_of_a_path_is_not_quoted(secret, options):
+def test_secret_passed_instead_of_a_file_path_does_not_appear_in_the_error(secret, options):
     for given in secret, Path(secret):
         for option, advice in ("key", r"SigningKey\(text\)"), ("holdfast_keys", "keys public"):
             with pytest.raises(BadKey, match=advice) as raised:
@@ -169,7 +169,7 @@ def test_secret_in_place_of_a_path_is_not_quoted(secret, options):
 
 
 @pytest.mark.parametrize("password", ["{}/x", "{}#x", "1?{}", "x@{}/x", "[{}]", "{}\u2100/"])
-def test_password_that_breaks_a_url_is_not_quoted(password, options):
+def test_url_with_an_unescaped_password_is_refused_without_showing_the_password(password, options):
     del options["store"]
     address = f"shop:{password.format(_CANARY)}@unused.invalid:port/"
     for broker, api in (f"amqp://{address}", None), ("amqp://unused.invalid", f"https://{address}"):

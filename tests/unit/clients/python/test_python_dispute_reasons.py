@@ -73,7 +73,7 @@ def is_valid(data):
         pytest.param({"reason": "\ud83d\udce6"}, "\U0001f4e6", id="both halves of an emoji"),
     ],
 )
-def test_client_and_api_send_the_expected_reason(sender, fields, reason):
+def test_client_and_api_default_truncate_and_sanitize_a_dispute_reason_identically(sender, fields, reason):
     assert from_client(sender, DISPUTE | fields) == DISPUTE | {"reason": reason}
     assert from_api(DISPUTE | fields) == DISPUTE | {"reason": reason}
 
@@ -105,7 +105,7 @@ def test_client_shortens_a_reason_that_exceeds_the_event_size(sender):
 
 
 @pytest.mark.parametrize("reason", [0, 17, False, [], {}])
-def test_reason_that_is_not_text_stays_invalid(sender, reason):
+def test_non_string_reason_is_sent_unchanged_by_the_client_and_refused_by_the_api(sender, reason):
     dispute = DISPUTE | {"reason": reason}
     assert from_client(sender, dispute) == dispute
     with pytest.raises(Problem, match="reason"):

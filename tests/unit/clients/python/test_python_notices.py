@@ -63,7 +63,7 @@ def notice_of(webhook, payment="pay", currency="EUR"):
 
 
 @pytest.mark.parametrize("meaning", MEANINGS)
-def test_a_webhook_gives_a_valid_notice(meaning):
+def test_refund_or_dispute_webhook_is_converted_to_a_valid_notice(meaning):
     kind, outcome = meaning.split()
     due = {"provider": "acme-cards", "provider_reference": "pay", "case_id": "pay-1", "kind": kind}
     due |= {"outcome": outcome, "amount": 6_000, "currency": "EUR"}
@@ -87,14 +87,14 @@ def test_unrelated_webhooks_produce_no_notice(webhook):
 
 
 @pytest.mark.parametrize("payment", ["pay", None])
-def test_the_event_of_stripes_library_is_read_like_its_body(payment):
+def test_stripe_event_object_gives_the_same_notice_as_its_json_body(payment):
     webhooks = [webhook for group in MEANINGS.values() for webhook in group if isinstance(webhook, Stripe)]
     for webhook in (*webhooks, Stripe("charge.refunded", "succeeded")):
         event = stripe.Webhook.construct_event(*webhook.signed(payment), SECRET)
         assert stripe_notice(event, provider="acme-cards") == notice_of(webhook, payment)
 
 
-def test_an_event_of_stripes_library_may_lack_the_payment_intent():
+def test_stripe_event_object_without_a_payment_intent_produces_no_notice():
     body = DISPUTE.body("pay", 1)
     del body["data"]["object"]["payment_intent"]
     assert stripe_notice(stripe.Event.construct_from(body, None), provider="acme-cards") is None

@@ -109,7 +109,7 @@ def test_request_is_retried_with_the_same_body_until_answered(api, connect, tmp_
     ("responses", "expected"),
     [([(202, {})], NoAnswer), ([(202, {}), (503, {})], NoAnswer), ([(429, {})], Unavailable)],
 )
-def test_request_ends_at_its_deadline_and_names_its_event(responses, expected, api, connect):
+def test_request_raises_an_error_with_its_event_id_at_the_deadline(responses, expected, api, connect):
     api.responses = list(responses)
     with pytest.raises(expected) as error:
         connect(timeout_seconds=0.3).request(*CANCEL, event_id="e-1")
@@ -178,7 +178,9 @@ def test_http_publisher_requires_an_api_url_and_an_ed25519_key(connect):
         ({"broker_url": "amqp://unused.invalid"}, ["acme.key", "acme.api-key"], "acme.key"),
     ],
 )
-def test_key_next_to_the_shop_file_signs_and_is_never_sent(broker, files, expected, api, tmp_path):
+def test_publisher_signs_with_the_key_beside_the_shop_file_and_sends_no_authorization_header(
+    broker, files, expected, api, tmp_path
+):
     shop_file = tmp_path / "acme.holdfast.json"
     keys = json.loads((tmp_path / "keys.json").read_text())
     shop_file.write_text(json.dumps({"shop": "acme", "api_url": api.url} | broker | keys))
@@ -383,7 +385,7 @@ def test_call_without_an_order_waits_for_all_earlier_calls(api, connect):
     assert received(api)[-1] == "resolution"
 
 
-def test_calls_queued_behind_a_failed_call_fail_unsent_and_are_repeatable(api, connect):
+def test_calls_queued_behind_a_failed_call_fail_unsent_and_a_later_call_succeeds(api, connect):
     api.retry_after = "3600"
 
     async def main():
@@ -471,7 +473,7 @@ def test_call_behind_a_hanging_call_for_its_order_times_out_unsent(connect, monk
     assert sent == ["order"]
 
 
-def test_32_events_are_sent_at_once_beside_waiting_requests(api, connect):
+def test_up_to_32_events_are_published_concurrently_while_64_requests_await_answers(api, connect):
     api.is_open.clear()
 
     async def main():
@@ -486,7 +488,7 @@ def test_32_events_are_sent_at_once_beside_waiting_requests(api, connect):
     asyncio.run(main())
 
 
-def test_call_sequence_holds_across_event_loops_and_close_waits_for_all(api, connect):
+def test_calls_stay_in_sequence_across_event_loops_and_close_waits_for_pending_calls(api, connect):
     publisher = connect(broker_url=None)
     asyncio.run(start_held(api, publisher, "order", "o-2"))
 

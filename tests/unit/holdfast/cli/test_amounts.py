@@ -43,7 +43,7 @@ AMOUNT_OPTIONS = [
         ("9999999999999.99 EUR", Amount(10**15 - 1, "EUR")),
     ],
 )
-def test_integers_are_minor_units_and_major_units_carry_a_currency(text, amount):
+def test_bare_integer_is_parsed_as_minor_units_and_an_amount_with_currency_as_major_units(text, amount):
     assert parse_amount(text) == amount
 
 
@@ -77,7 +77,7 @@ def test_ambiguous_and_malformed_amounts_are_refused(text):
 
 
 @pytest.mark.parametrize(("command", "option"), AMOUNT_OPTIONS)
-def test_a_bare_decimal_is_bad_usage(command, option):
+def test_decimal_amount_without_a_currency_exits_2_with_a_hint(command, option):
     outcome = cli.run_command([*command.split(), f"{option}=25.00"])
     assert outcome.exit_code == 2
     assert f"'{option}'" in outcome.message

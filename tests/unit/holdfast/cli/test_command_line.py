@@ -122,7 +122,7 @@ _DUAL_CONTROL_ARGUMENTS = {
 }
 
 
-def test_same_name_cases_cover_every_dual_control_command() -> None:
+def test_self_approval_test_covers_every_dual_control_command() -> None:
     assert set(_DUAL_CONTROL_ARGUMENTS) == {
         current_name(name) for name, policy in all_policies().items() if policy.what
     }
@@ -220,7 +220,9 @@ def test_command_cannot_use_an_undeclared_resource() -> None:
         _ = environment.broker_url
 
 
-def test_production_refuses_a_shortened_protection_day(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_production_refuses_a_shortened_day_length_for_protection_periods(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", "2")
     exit_code, _, err = run("topology", "apply")

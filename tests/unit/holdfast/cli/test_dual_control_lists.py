@@ -47,7 +47,7 @@ def test_audit_lists_every_dual_control_command(name):
     )
 
 
-def test_audit_and_policies_agree_on_each_makers_action():
+def test_audit_and_command_policy_name_the_same_proposing_action_for_two_step_commands():
     for name, (maker_action, _) in audit.TWO_CALLS.items():
         assert all_commands()[name].policy.second_call.maker_action == maker_action
 
@@ -56,6 +56,6 @@ def test_every_dual_control_command_has_a_button_label():
     assert [name for name in two_operator_commands() if not all_commands()[name].button] == []
 
 
-def test_every_dual_control_command_has_a_form_unless_exempted():
+def test_every_dual_control_command_has_a_console_form_unless_exempted():
     missing = two_operator_commands().keys() - {form.kind.policy.name for form in FORMS.values()}
     assert missing == _WITHOUT_A_FORM, "give the command a `Form`, or list it here"

@@ -27,19 +27,19 @@ def help_of(command_name, capsys):
 
 
 @pytest.mark.parametrize("name", [name for name in COMMANDS if released_name(name) != name])
-def test_an_alias_is_the_same_command(name):
+def test_old_command_name_runs_the_same_function_as_the_current_name(name):
     new = find(name)
     old = find(released_name(name))
     assert (type(old), old.callback.__wrapped__) == (type(new), new.callback.__wrapped__)
     assert current_name(released_name(name)) == name
 
 
-def test_policies_are_listed_by_released_name():
+def test_approval_policies_of_renamed_commands_are_keyed_by_the_old_name():
     assert [name for name in all_policies() if released_name(name) != name] == []
 
 
 @pytest.mark.parametrize(("new", "old"), COMMAND_ALIASES.items())
-def test_help_lists_the_current_name_only(new, old, capsys):
+def test_help_lists_a_renamed_commands_current_name_but_not_its_alias(new, old, capsys):
     listed = re.findall(r"^│ (\S+)", help_of(new.rpartition(" ")[0], capsys), re.MULTILINE)
     assert new.split()[-1] in listed
     assert old.split()[-1] not in listed
@@ -62,7 +62,7 @@ def test_option_aliases_are_accepted_and_hidden(capsys):
 @pytest.mark.parametrize(
     ("flag", "paid"), [("--paid", True), ("--made", True), ("--not-paid", False), ("--not-made", False)]
 )
-def test_both_spellings_of_a_flag_set_the_stored_parameter(flag, paid):
+def test_paid_flag_and_its_alias_made_set_the_same_parameter(flag, paid):
     context = find("withdrawal resolve").make_context("", ["acme", "w-1", flag, "--evidence=x", "--why=y"])
     assert context.params["made"] is paid
 

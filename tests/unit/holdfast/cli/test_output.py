@@ -57,7 +57,9 @@ def test_table_prints_markup_literally_and_truncates_no_id(capsys: pytest.Captur
 
 
 @pytest.mark.parametrize("text", ["[/b]", "[red]x", ":smile:", "a\x1b[2Jb"])
-def test_titles_and_headers_are_not_markup(capsys: pytest.CaptureFixture[str], text: str) -> None:
+def test_markup_in_table_titles_and_headers_is_printed_literally(
+    capsys: pytest.CaptureFixture[str], text: str
+) -> None:
     print_table((text, "a column that is wider than the title"), [(text, "")], title=text)
     assert capsys.readouterr().out.count(printable(text)) == 3
 
@@ -90,7 +92,7 @@ def test_an_invisible_character_cannot_disguise_an_id_or_a_formula():
         ("1+1=2, a-b; c@d", "1+1=2, a-b; c@d"),
     ],
 )
-def test_a_formula_after_a_separator_is_guarded(text, written):
+def test_csv_formula_after_a_separator_inside_a_cell_is_escaped_with_an_apostrophe(text, written):
     assert [*csv.reader(as_csv_text(["a"], [[text]]).splitlines())] == [["a"], [written]]
 
 

@@ -30,7 +30,7 @@ def run_command(arguments: list[str], stdout: int) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("arguments", [SHORT, LONG], ids=["short", "long"])
-def test_closed_reader_is_not_reported_as_an_error(arguments: list[str]) -> None:
+def test_closed_output_pipe_exits_141_without_an_error_message(arguments: list[str]) -> None:
     reading, writing = os.pipe()
     os.close(reading)
     try:

@@ -41,7 +41,7 @@ def test_balances_and_statement_commands_import_no_table_definitions() -> None:
 
 
 def test_command_imports_no_other_command_module() -> None:
-    """Otherwise each would take as long to start as all of them together."""
+    """Importing every command's module would slow down the start of each command."""
     script = (
         "import sys; from holdfast.cli.app import build_app; build_app('balances');"
         " print(*(name for name in sys.modules if name.startswith('holdfast.cli.commands.')))"
@@ -51,8 +51,10 @@ def test_command_imports_no_other_command_module() -> None:
 
 
 @pytest.mark.parametrize("line", ["order list acme", "shop list", "trace --shop acme --order o-1"])
-def test_a_command_imports_only_what_it_uses(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Imports are nearly all that starting a command costs."""
+def test_read_only_commands_do_not_import_heavy_libraries_that_they_do_not_use(
+    line: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Imports account for nearly all of a command's start-up time."""
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", "postgresql://holdfast:secret@127.0.0.1:1/holdfast")
     monkeypatch.setenv("HOLDFAST_BROKER_URL", "amqp://holdfast:secret@127.0.0.1:1/")
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", base64.b64encode(bytes(32)).decode())
@@ -95,8 +97,8 @@ def test_lazily_loaded_subcommand_has_the_same_help_as_in_its_group(
     assert capsys.readouterr().out == expected
 
 
-def test_a_command_runs_with_garbage_collection() -> None:
-    """It is off during the imports, and an audit or a launcher may run for long."""
+def test_garbage_collection_is_enabled_while_a_command_runs() -> None:
+    """Garbage collection is disabled during imports, but long-running commands such as the audit need it."""
     script = (
         "import gc, sys; from holdfast.cli import app as cli; sys.argv[1:] = ['--version'];"
         " cli.print_line = lambda _line: print(gc.isenabled()); cli.main()"

@@ -45,14 +45,14 @@ def configure(monkeypatch):
         (PUBLIC | {"TLS_KEY": __file__}, "both or neither"),
     ],
 )
-def test_an_unsafe_or_incomplete_exposure_is_refused(configure, variables, named):
+def test_console_refuses_to_start_with_unsafe_or_incomplete_network_settings(configure, variables, named):
     with pytest.raises(SettingsError, match=named):
         read_exposure(configure(variables))
     assert main() == 2
 
 
 @pytest.mark.parametrize("variables", [PUBLIC | TLS, PUBLIC | {"PROXIES": "192.0.2.7, 2001:db8::/64"}])
-def test_tls_or_a_named_proxy_allows_another_address(configure, variables):
+def test_console_may_listen_on_a_public_address_with_tls_or_a_configured_proxy(configure, variables):
     exposure = read_exposure(configure(variables))
     assert exposure.host == "console.example.com"
     assert exposure.is_https is True

@@ -117,7 +117,9 @@ _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
         ),
     ],
 )
-def test_triggers_measure_work_that_more_pods_would_help(trigger, series, value, tmp_path) -> None:
+def test_scaling_triggers_measure_only_backlog_that_more_pods_could_reduce(
+    trigger, series, value, tmp_path
+) -> None:
     _assert_answer(_query(*trigger.split()), series, value, tmp_path)
 
 

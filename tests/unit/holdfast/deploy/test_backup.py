@@ -31,7 +31,7 @@ def read_files(folder):
 
 
 def test_backup_option_only_adds_a_separate_backup_folder(tmp_path):
-    """Copying the systemd folder therefore does not enable backups."""
+    """The backup units are kept out of the systemd folder, so copying that folder enables no backups."""
     assert write(tmp_path) == 0
     before = read_files(tmp_path / "deploy")
     assert [name for name in before if name.startswith(("backup/", "systemd/holdfast-backup"))] == []
@@ -67,7 +67,7 @@ def test_unsafe_backup_configuration_is_refused(tmp_path, capsys, storage, insta
     assert not (tmp_path / "deploy").exists()
 
 
-def test_backup_option_requires_the_installations_folder(tmp_path, capsys):
+def test_backup_to_option_is_refused_without_env_dir(tmp_path, capsys):
     assert cli.main(["deploy", "write", str(tmp_path), "--backup-to", "/mnt/backup"]) == 2
     assert "needs --env-dir" in capsys.readouterr().err
 

@@ -121,7 +121,9 @@ def test_topology_definitions_warn_of_users_without_a_password(tmp_path, capsys)
 
 
 @pytest.mark.parametrize(("stored", "options"), [("development", []), ("production", ["--development"])])
-def test_init_refuses_a_folder_of_the_other_environment(stored, options, tmp_path, monkeypatch, capsys):
+def test_init_refuses_a_development_folder_for_production_and_vice_versa(
+    stored, options, tmp_path, monkeypatch, capsys
+):
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", "postgresql://a:b@db.invalid/x")
     monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", "http://a:b@mq.invalid")
     (tmp_path / "settings.env").write_text(f"HOLDFAST_ENVIRONMENT={stored}\n")
@@ -130,7 +132,10 @@ def test_init_refuses_a_folder_of_the_other_environment(stored, options, tmp_pat
 
 
 def test_init_writes_complete_secrets_with_fixed_permissions_under_any_umask(tmp_path):
-    """The owner gets the bank's URL, and every user can read the CA certificate."""
+    """
+    The set-up secrets include the bank's URL. Secret files get mode 0600, while the CA certificate
+    stays readable by every user.
+    """
     files = SecretFiles(tmp_path / "etc")
     addresses = Addresses("postgresql://db.invalid/holdfast", "amqps://mq.invalid/", "https://bank.invalid")
     add_missing_secrets(
@@ -168,13 +173,13 @@ def refusal_of_secrets(folder, in_use):
     return str(refused.value)
 
 
-def test_another_installations_broker_users_are_not_mistaken_for_lost_secrets(tmp_path):
+def test_init_reports_a_broker_used_by_another_installation_and_advises_another_schema(tmp_path):
     refusal = refusal_of_secrets(tmp_path, InUse((), ["holdfast-operator"], has_schema=False))
     assert "another installation with the schema `public` uses this broker" in refusal
     assert "set HOLDFAST_DATABASE_SCHEMA" in refusal
 
 
-def test_password_reset_is_advised_only_if_the_folder_has_the_keys(tmp_path):
+def test_init_advises_a_password_reset_only_if_the_folder_still_has_the_set_up_secrets(tmp_path):
     in_use = InUse(["x_owner", "x_escrow_login"], ["holdfast-operator", "holdfast-escrow"], has_schema=True)
     assert "ALTER ROLE" not in refusal_of_secrets(tmp_path, in_use)
     (tmp_path / "set-up.env").write_text(

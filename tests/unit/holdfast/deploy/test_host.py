@@ -44,7 +44,7 @@ def with_profile(folder, profile):
     return folder
 
 
-def test_a_web_server_gets_its_key_as_a_credential(tmp_path):
+def test_seller_page_unit_gets_its_tls_key_as_a_systemd_credential(tmp_path):
     certificate, key = ThrowawayCa(tmp_path, "ca").issue("payouts.example.com")
     certificate.rename(tmp_path / "sellers.crt")
     key.rename(tmp_path / "sellers.key")
@@ -161,7 +161,7 @@ def test_units_fall_back_to_the_default_environment_with_a_warning(write_from, e
     assert reason in printed, printed
 
 
-def test_units_get_an_empty_home_that_libpq_can_search():
+def test_every_unit_sets_protect_home_to_tmpfs():
     assert {unit.single("Service", "ProtectHome") for unit in units().values()} == {"tmpfs"}
 
 

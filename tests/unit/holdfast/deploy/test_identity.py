@@ -77,7 +77,7 @@ def test_dashboards_preselect_the_installation():
 
 
 @pytest.mark.system
-def test_a_virtual_host_may_have_any_name(tmp_path):
+def test_scoped_prometheus_query_matches_a_virtual_host_name_with_special_characters(tmp_path):
     vhost = 'it\'s a \\ "shop": é #1'
     query = Identity(vhost=vhost).scope_queries('sum(rabbitmq_detailed_queue_messages{installation=""})')
     series = [
@@ -106,7 +106,9 @@ def test_output_folder_remembers_the_installation_and_virtual_host_from_init(tmp
     assert {name: (tmp_path / "out" / name).read_text() for name in NAMED} == NAMED
 
 
-def test_an_unnamed_folder_gets_a_name_only_from_the_option(tmp_path, monkeypatch, capsys):
+def test_unnamed_output_folder_gets_an_installation_name_only_from_the_installation_option(
+    tmp_path, monkeypatch, capsys
+):
     monkeypatch.chdir(tmp_path)
     secrets_folder(tmp_path / "staging", b"staging\n")
     assert cli.main(["deploy", "write", "production"]) == 0
@@ -120,7 +122,7 @@ def test_an_unnamed_folder_gets_a_name_only_from_the_option(tmp_path, monkeypatc
     assert (tmp_path / "production" / "installation").read_text() == "staging\n"
 
 
-def test_folder_with_only_secrets_accepts_their_installation_name(tmp_path):
+def test_deploy_write_accepts_an_output_folder_that_contains_only_its_secrets(tmp_path):
     """A Compose deployment keeps its secrets inside the output folder."""
     secrets_folder(tmp_path / "secrets", b"staging\n")
     assert cli.main(["deploy", "write", str(tmp_path), "--env-dir", str(tmp_path / "secrets")]) == 0

@@ -32,7 +32,7 @@ def test_image_is_pinned_unprivileged_and_copies_only_existing_files() -> None:
 
 
 def test_image_lock_pins_the_same_versions_as_the_test_lock() -> None:
-    """The image has the packages for production, tracing and the connector."""
+    """The image's lock file includes the runtime and tracing packages, but no test tools."""
 
     def pins(name: str) -> dict[str, str]:
         text = (CHECKOUT / name).read_text()

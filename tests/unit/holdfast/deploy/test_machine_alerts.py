@@ -50,5 +50,5 @@ def test_smtp_relay_gets_its_credentials_unchanged_and_requires_tls():
         ("https://[::1]:8443/", "[::1]:8443"),
     ],
 )
-def test_heartbeat_checks_the_port_of_the_webhook_url(url, address):
+def test_host_and_port_for_the_heartbeat_are_parsed_from_the_webhook_url(url, address):
     assert call('read_url_address "$URL"', URL=url) == f"{address}\n"

@@ -28,19 +28,19 @@ def upgrade(folder, *, curl, relay_file=SECRET):
     return printed, (folder / "relay.env").read_text()
 
 
-def test_an_upgrade_adds_the_setting_if_the_api_answers(tmp_path):
+def test_upgrade_sets_the_api_check_url_if_the_api_answers(tmp_path):
     _, relay_file = upgrade(tmp_path, curl=API_ANSWERS)
     assert relay_file == SECRET + SETTING
 
 
 @pytest.mark.parametrize("curl", ["return 60", "echo '<h1>Welcome</h1>'"], ids=["certificate", "other site"])
-def test_an_upgrade_leaves_the_check_off_if_it_would_fail(tmp_path, curl):
+def test_upgrade_leaves_the_api_check_url_unset_if_the_check_would_fail(tmp_path, curl):
     printed, relay_file = upgrade(tmp_path, curl=curl)
     assert relay_file == SECRET
     assert "HOLDFAST_API_CHECK_URL stays unset" in printed
 
 
 @pytest.mark.parametrize("line", [SETTING, "HOLDFAST_API_CHECK_URL=\n"], ids=["set", "switched off"])
-def test_an_upgrade_keeps_an_existing_setting(tmp_path, line):
+def test_upgrade_keeps_an_existing_api_check_url_even_if_empty(tmp_path, line):
     _, relay_file = upgrade(tmp_path, curl=API_ANSWERS, relay_file=SECRET + line)
     assert relay_file == SECRET + line

@@ -128,7 +128,7 @@ def test_storage_that_is_still_changing_is_not_taken_over(restore, change):
     assert (restore.storage / MARKER).exists()
 
 
-def test_typing_shut_it_out_forces_takeover_of_a_changing_storage(restore):
+def test_typed_confirmation_forces_takeover_of_backup_storage_that_is_still_changing(restore):
     done = restore.call(_UP_TO_THE_TAKE_OVER, typed="shut it out\nno\n", meanwhile=ARCHIVE_A_LOG)
     assert TOOK_OVER in done.stdout
 
@@ -144,7 +144,7 @@ def test_idle_storage_is_taken_over_despite_future_timestamps(restore, change):
     assert TOOK_OVER in done.stdout
 
 
-def test_storage_is_watched_for_one_and_a_half_archive_timeouts(restore):
+def test_restore_watches_the_storage_for_writes_for_one_and_a_half_archive_timeouts(restore):
     settings = (CHECKOUT / "holdfast/deploy/files/backup/postgresql.conf.j2").read_text()
     timeout_seconds = int(re.search(r"archive_timeout = (\d+)\n", settings)[1])
     watch_seconds = int(re.search(r"slept (\d+)", restore.call("require_quiet_storage").stdout)[1])
@@ -152,7 +152,7 @@ def test_storage_is_watched_for_one_and_a_half_archive_timeouts(restore):
 
 
 @pytest.mark.parametrize("progress", [":", "mark_done take-over; remember owner $(cat $FOLDER/owner)"])
-def test_resumed_restore_does_not_watch_a_storage_that_it_owns(restore, progress):
+def test_resumed_restore_skips_the_wait_for_writes_on_storage_that_it_already_owns(restore, progress):
     write(restore.folder / "owner", "ours")
     write(restore.storage / "owner", "ours")
     done = restore.call(f"{progress}; {_UP_TO_THE_TAKE_OVER}", typed="no\n", meanwhile=ARCHIVE_A_LOG)
@@ -168,7 +168,7 @@ def test_finished_restore_prints_how_to_declare_data_loss_later(restore):
 
 
 @pytest.mark.parametrize("has_finding", [True, False])
-def test_a_release_without_the_debit_finding_gets_a_warning(restore, has_finding):
+def test_restore_warns_if_the_restored_version_cannot_report_debits_of_unknown_payments(restore, has_finding):
     source = "debit_without_payment" if has_finding else "payments_in_doubt"
     write(restore.folder / "venv/lib/python3/site-packages/decisions.py", source)
     printed = restore.call("venv=$FOLDER/venv; mark_done finished; main").stdout
@@ -176,7 +176,7 @@ def test_a_release_without_the_debit_finding_gets_a_warning(restore, has_finding
 
 
 @pytest.mark.parametrize("is_deleted", [True, False])
-def test_resumed_restore_keeps_the_marker_file_only_if_the_storage_does(restore, is_deleted):
+def test_resumed_restore_keeps_the_restored_from_copy_marker_only_if_the_storage_has_it(restore, is_deleted):
     if is_deleted:
         (restore.storage / MARKER).unlink()
     done = restore.call("step() { :; }; restore_files")

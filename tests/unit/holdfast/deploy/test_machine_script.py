@@ -132,7 +132,7 @@ def test_restore_on_the_backups_debian_release_is_accepted(functions, debian, ar
     assert functions.check_backup(archive).returncode == 0
 
 
-def test_the_brokers_password_is_neither_an_argument_nor_standard_input(functions):
+def test_broker_admin_password_is_passed_in_a_temporary_file_and_not_as_an_argument(functions):
     (functions.folder / "admin.password").write_text("0123abcd\n")
     rabbitmqctl = """rabbitmqctl() {
         echo "$*" >> arguments
@@ -178,7 +178,7 @@ def test_a_clock_that_is_not_synchronized_gets_only_a_warning(functions, timedat
 
 @pytest.mark.parametrize("key", ["holder", "initiating_party"])
 @pytest.mark.parametrize("value", ['"Lantern Marketplace GmbH"', "'LANTERN MARKETPLACE GMBH'"])
-def test_a_profile_with_the_examples_holder_is_refused(functions, key, value):
+def test_bank_profile_that_still_has_the_example_account_holder_is_refused(functions, key, value):
     profile = edit_example(IBAN_AT_ANOTHER_BANK).replace(f'{key} = "Acme GmbH"', f"{key} = {value}")
     done = functions.check_profile(profile)
     assert done.returncode == 1

@@ -51,7 +51,7 @@ def test_manifests_match_the_kubernetes_schemas(version: str) -> None:
 
 
 def test_misspelt_field_fails_schema_validation() -> None:
-    """Shows that the schema check above can fail."""
+    """This test proves that the validation against the Kubernetes schemas can fail."""
     [deployment, *_] = of_kind("Deployment")
     misspelt = {**deployment.document, "spec": {**deployment.document["spec"], "replica": 2}}
     with pytest.raises(kubernetes_validate.ValidationError, match="replica"):
@@ -93,7 +93,7 @@ def argo(manifest: Manifest, key: str, default: str = "") -> str:
     return manifest.document["metadata"].get("annotations", {}).get(f"argocd.argoproj.io/{key}", default)
 
 
-def test_sync_waves_follow_the_upgrade_page() -> None:
+def test_argo_cd_sync_waves_deploy_the_migration_then_approvals_then_workers_then_relay() -> None:
     pods = workloads()
     approvals = pods.pop("approvals")
     relay = pods.pop("relay")

@@ -184,7 +184,7 @@ def test_an_alert_fires_when_a_process_has_no_target() -> None:
 
 
 def test_every_metric_in_an_alert_comes_from_a_scraped_job() -> None:
-    """The sections of docs/reference/metrics.md say which process serves a metric."""
+    """The test reads from docs/reference/metrics.md which process serves each metric."""
     page = (Path(__file__).parents[4] / "docs/reference/metrics.md").read_text()
     sections = dict(re.findall(r"^## (.+?)\n(.*?)(?=^#|\Z)", page, re.MULTILINE | re.DOTALL))
     jobs_of = {

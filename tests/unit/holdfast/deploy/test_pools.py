@@ -101,7 +101,10 @@ def test_compose_survives_a_reboot_builds_nothing_and_requires_no_variable() -> 
 
 
 def test_named_volumes_are_writable_by_the_images_user() -> None:
-    """A new volume takes its owner from the image's folder, and is root's if there is none."""
+    """
+    Docker gives a new volume the owner of the image's folder at the mount path, or root if the image
+    has no such folder.
+    """
     services = compose()["services"]
     mounts = [volume.split(":") for name in (*NAMES, "evidence") for volume in services[name]["volumes"]]
     named = {target for source, target, *_ in mounts if source in compose()["volumes"]}

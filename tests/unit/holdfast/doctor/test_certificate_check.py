@@ -73,7 +73,7 @@ def test_expiring_ca_is_reported_while_any_host_still_uses_it(examine, tmp_path)
     assert [finding.level for finding in examine(trusting(both), new.issue(HOST))] == ["ok"]
 
 
-def test_a_client_certificate_is_checked(examine, tmp_path):
+def test_expiring_database_client_certificate_is_reported(examine, tmp_path):
     ca = ThrowawayCa(tmp_path, "ca", days=90)
     client, _ = ca.issue("ada", days=3)
     [found] = examine(f"{trusting(ca.file)}&sslcert={client}", ca.issue(HOST))

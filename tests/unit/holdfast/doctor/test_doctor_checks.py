@@ -115,7 +115,10 @@ def test_responsive_server_does_not_extend_the_timeout_of_a_hanging_one() -> Non
 
 @pytest.mark.system
 def test_doctor_skips_exit_handlers_after_abandoning_a_check():
-    """The exit handler stands in for OpenSSL's, which sometimes crashes while a check is still running."""
+    """
+    OpenSSL's exit handler can crash while a timed-out check is still running. The test registers a
+    handler that simulates this crash.
+    """
     script = """if True:
         import atexit, os, sys, threading
         from holdfast.cli.app import main
@@ -144,7 +147,9 @@ RISK = Diagnosis("payouts", True, "paused", "resume them")
         ),
     ],
 )
-def test_each_check_is_listed_once_and_only_errors_fail(found, levels, last_line, monkeypatch, capsys):
+def test_doctor_lists_each_check_once_and_exits_1_for_errors_but_not_warnings(
+    found, levels, last_line, monkeypatch, capsys
+):
     exit_code = int("error" in levels)
     monkeypatch.setattr(doctor, "_CHECKS", [DoctorCheck("all", lambda: found)])
     assert cli.main(["doctor"]) == exit_code

@@ -73,7 +73,7 @@ def test_error_names_the_unusable_certificate_or_key_file(tmp_path):
             load_certificate(*files)
 
 
-def test_the_permitted_connections_fit_the_shipped_memory_limit(tmp_path):
+def test_maximum_number_of_tls_connections_fits_the_deployed_memory_limit(tmp_path):
     ca = ThrowawayCa(tmp_path, "ca")
     count = 50
     with serving(*ca.issue("127.0.0.1")) as connect:

@@ -66,7 +66,7 @@ def next_event(process, name):
     return next(line for line in map(json.loads, process.stdout) if line["event"] == name)
 
 
-def test_worker_keeps_the_pid_and_reads_no_other_workers_env_file(tmp_path):
+def test_worker_runs_in_the_launchers_process_and_reads_no_other_workers_env_file(tmp_path):
     (tmp_path / "settings.env").write_text("SHARED=all\nOWN=overridden\n")
     (tmp_path / "relay.env").write_text("# a comment\nOWN='a $secret # with spaces'\n")
     (tmp_path / "query.env").write_text("SHARED=leaked\n")
@@ -137,7 +137,9 @@ def test_processes_end_when_run_is_killed(tmp_path):
         (["run", "relay", "query"], "query.1 and relay.1 would both listen on port 9100"),
     ],
 )
-def test_bad_request_is_refused_before_anything_starts(arguments, message, tmp_path, monkeypatch, capsys):
+def test_invalid_launcher_arguments_or_settings_exit_2_with_the_cause(
+    arguments, message, tmp_path, monkeypatch, capsys
+):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOLDFAST_METRICS_PORT", "9100")
     assert main(arguments) == 2

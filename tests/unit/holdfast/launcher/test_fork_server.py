@@ -100,7 +100,7 @@ def test_forked_processes_share_imports_but_not_settings(plan, supervise):
     assert running.folders.instance_log("second.1").read_text() == "ended\n"
 
 
-def test_a_restart_loads_new_code(plan, supervise, tmp_path):
+def test_restarted_process_loads_changed_code(plan, supervise, tmp_path):
     running = supervise(plan)
     pid = pid_of(running.wait_ready("first.1", "second.1"), "first.1")
     (tmp_path / "library.py").write_text(LIBRARY.format(version=22))

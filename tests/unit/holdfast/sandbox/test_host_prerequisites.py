@@ -18,7 +18,10 @@ from holdfast.sandbox.postgres import PrivatePostgres
 
 
 def test_data_directory_of_another_postgresql_version_is_refused_and_left_unchanged(tmp_path: Path) -> None:
-    """This happens after an upgrade of the machine. The message explains how to keep the data."""
+    """
+    An operating system upgrade can change the PostgreSQL version. The error explains how to keep the
+    data with `pg_dumpall`.
+    """
     data = tmp_path / "postgres" / "data"
     data.mkdir(parents=True)
     (data / "PG_VERSION").write_text("99\n")
@@ -59,7 +62,7 @@ def test_cache_folder_owned_by_another_user_is_refused(
         programs.cache_folder()
 
 
-def test_cache_falls_back_if_its_path_is_unwritable_or_breaks_rabbitmq(
+def test_fallback_cache_folder_is_used_if_the_path_is_unwritable_non_ascii_or_has_spaces(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.delenv(programs.CACHE_VARIABLE, raising=False)
@@ -199,7 +202,7 @@ def test_unpacked_server_starts_with_its_bundled_libraries(tmp_path: Path) -> No
 
 @pytest.mark.system
 @pytest.mark.parametrize("file", ["schemas/__init__.py", "workers.py", "infra/__init__.py"])
-def test_package_that_shadows_holdfasts_is_reported_in_one_line(tmp_path, file):
+def test_module_that_shadows_a_holdfast_package_exits_2_with_a_one_line_error(tmp_path, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).touch()
     command = [sys.executable, "-m", "holdfast", "status"]

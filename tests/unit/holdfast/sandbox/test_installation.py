@@ -68,7 +68,7 @@ def test_damaged_state_file_is_read_as_empty(tmp_path: Path, text: str) -> None:
     assert read_json_object(path) == {}
 
 
-def test_day_length_is_remembered_and_a_different_one_prevents_start(tmp_path: Path) -> None:
+def test_simulated_day_length_is_remembered_and_starting_with_another_is_refused(tmp_path: Path) -> None:
     def day(**caller: str) -> str:
         installation = Installation(tmp_path, caller=caller)
         settle_day_length(PrivatePostgres(tmp_path / "postgres"), caller.get(DAY_VARIABLE))
@@ -170,7 +170,7 @@ ctypes.CDLL(None).pthread_exit(None)
 
 
 @pytest.mark.system
-def test_killed_server_keeps_its_port_although_its_main_thread_ended_first(tmp_path):
+def test_port_is_reused_after_killing_a_server_whose_main_thread_had_already_exited(tmp_path):
     chosen = choose_ports(tmp_path / "ports.json", ["server"])
     server = start_background(
         [sys.executable, "-c", _SERVER_WITHOUT_MAIN_THREAD, str(chosen["server"])],
@@ -197,7 +197,7 @@ def test_installed_holdfast_uses_the_nearest_local_folder(tmp_path, monkeypatch)
     assert local_folder() == tmp_path / "below" / ".holdfast"
 
 
-def test_private_server_url_is_distinguished_from_a_given_one(tmp_path: Path) -> None:
+def test_url_of_the_sandboxs_own_broker_is_distinguished_from_external_urls(tmp_path: Path) -> None:
     private = PrivateRabbitMQ(tmp_path / "rabbitmq")
     choose_ports(private.folder / "ports.json", ["amqp"])
     url = private.url()

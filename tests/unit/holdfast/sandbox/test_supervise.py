@@ -59,7 +59,7 @@ def test_process_is_restarted_even_after_exit_code_zero(
     assert states["worker.1"]["last_exit"] == 0
 
 
-def test_new_plan_adds_and_drains_instances_without_restarting_the_others(
+def test_scaling_adds_and_stops_instances_without_restarting_the_others(
     supervise: Callable[[Plan], Running],
 ) -> None:
     commands = {"worker": a_program(READY_THEN_WAIT)}

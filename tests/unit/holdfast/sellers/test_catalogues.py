@@ -37,7 +37,7 @@ def placeholders(text):
     return sorted(re.findall(r"\{(\w*)\}", text))
 
 
-def test_there_are_three_languages():
+def test_seller_page_has_english_german_and_chinese_catalogues():
     assert list(CATALOGUES) == ["en", "de", "zh"]
 
 
@@ -102,7 +102,7 @@ def test_every_next_step_has_a_label_and_leads_to_a_screen():
     )
 
 
-def test_every_withdrawal_obstacle_in_the_api_has_a_notice():
+def test_every_api_reason_for_blocking_withdrawals_has_a_seller_page_notice_unless_exempted():
     notices = {
         "password_reset": NoticeCause.RESET_OPEN,
         "cooling_off": NoticeCause.PAYOUT_COOLING_OFF,

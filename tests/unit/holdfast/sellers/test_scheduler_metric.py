@@ -22,7 +22,7 @@ REQUEST = WithdrawalRequested(
 )
 
 
-def test_gauge_shows_whether_the_last_scheduler_round_failed(monkeypatch):
+def test_gauge_shows_whether_the_last_scheduler_iteration_failed(monkeypatch):
     due = [Run("acme", REQUEST)]
     plans = [None, [], due, due]
     outcomes = [PublishOutcome.UNKNOWN, PublishOutcome.CONFIRMED]

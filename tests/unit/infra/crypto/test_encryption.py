@@ -113,7 +113,7 @@ def test_a_destination_of_unknown_type_is_not_shown() -> None:
 
 
 @given(st.text("0123456789ABCDEF", max_size=34))
-def test_a_masked_account_never_shows_more_than_a_third(number: str) -> None:
+def test_masked_account_number_shows_at_most_a_third_of_its_characters(number: str) -> None:
     assert len(mask_account(number)) - 1 <= len(number) / 3
 
 

@@ -51,8 +51,11 @@ def test_low_order_public_key_is_refused(raw: bytes) -> None:
         parse_ed25519_public(base64.b64encode(raw).decode())
 
 
-def test_a_low_order_key_that_got_into_the_database_verifies_nothing() -> None:
-    """With the neutral point as the key, the signature (neutral point, 0) is valid for every message."""
+def test_stored_low_order_public_key_does_not_verify_a_forged_signature() -> None:
+    """
+    If the public key is the curve's neutral point, the signature (neutral point, 0) satisfies the
+    Ed25519 equation for every message.
+    """
     neutral = b"\x01" + bytes(31)
     forged = f"v1a,{base64.b64encode(neutral + bytes(32)).decode()}"
     key = VerifyingKey(key_id="low", scheme=Scheme.ED25519, scopes=ORDERS, material=neutral)
@@ -92,7 +95,7 @@ def test_every_real_public_key_is_accepted(seed: bytes) -> None:
 
 
 @given(st.binary(max_size=40))
-def test_arbitrary_bytes_are_a_32_byte_key_or_raise_bad_public_key(raw: bytes) -> None:
+def test_public_key_check_accepts_only_32_bytes_and_raises_only_bad_public_key(raw: bytes) -> None:
     try:
         check_public_key(raw)
     except BadPublicKey:

@@ -84,8 +84,13 @@ def test_code_points_are_counted_after_nfc() -> None:
         normalise(unicodedata.normalize("NFD", "é" * 7))
 
 
-def test_an_unknown_seller_costs_one_check_like_a_wrong_password(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Counts checks instead of timing them: the same argon2 work at the same cost takes the same time."""
+def test_unknown_seller_and_wrong_password_each_cost_one_argon2_verification(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """
+    Response time must not reveal whether a seller exists. The test compares the number and cost
+    parameters of the verifications instead of timing them.
+    """
     passwords = cheap_passwords()
     stored = passwords.hash(PASSWORD)
     costs = []
@@ -173,7 +178,7 @@ def test_invalid_peppers_are_refused_and_not_echoed(current: str, secrets: dict[
     ids=count(),  # one of them is new in every run
 )
 def test_invalid_stored_hash_raises_an_error_instead_of_reporting_a_wrong_password(stored: str) -> None:
-    """This includes tampered cost parameters, with which one check could exhaust the machine."""
+    """The cases include hashes with huge cost parameters, whose verification could exhaust the machine."""
     with pytest.raises(StoredHashUnusable):
         cheap_passwords().verify(stored, PASSWORD)
 

@@ -93,12 +93,12 @@ def test_token_for_a_foreign_key_with_our_key_id_is_refused() -> None:
 
 
 @pytest.mark.parametrize("alg", ["ECDH-ES+A128KW", "ECDH-ES+A256KW"])
-def test_another_key_agreement_is_refused(alg: str) -> None:
+def test_key_agreement_other_than_ecdh_es_is_refused(alg: str) -> None:
     assert refused(seal_with_algorithms(alg, "A256GCM")) == "alg must be ECDH-ES"
 
 
 @pytest.mark.parametrize("enc", ["A128GCM", "A192GCM", "A128CBC-HS256", "A256CBC-HS512"])
-def test_another_encryption_is_refused(enc: str) -> None:
+def test_content_encryption_other_than_a256gcm_is_refused(enc: str) -> None:
     assert refused(seal_with_algorithms("ECDH-ES", enc)) == "enc must be A256GCM"
 
 
@@ -144,7 +144,7 @@ def test_a_header_without_one_of_its_members_is_refused(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["apu", "apv", "typ", "cty"])
-def test_an_optional_member_that_is_not_text_is_refused(name: str) -> None:
+def test_optional_header_member_that_is_not_a_string_is_refused(name: str) -> None:
     refused(with_header(header_of(TOKEN) | {name: {"a": 1}}))
 
 
@@ -176,7 +176,7 @@ def test_duplicate_header_member_is_refused() -> None:
     ids=json.dumps,
 )
 def test_a_hostile_ephemeral_key_is_refused(epk: dict[str, object]) -> None:
-    """Includes low-order points, with which anyone could compute the shared secret."""
+    """The cases include low-order points, with which anyone could compute the shared secret."""
     refused(with_header(header_of(TOKEN) | {"epk": epk}))
 
 
@@ -240,7 +240,7 @@ def test_public_jwk_has_its_key_id_and_no_private_part() -> None:
 
 
 def test_a_kid_is_the_rfc_7638_thumbprint() -> None:
-    """RFC 8037, appendix A.3."""
+    """The key and its expected thumbprint are the test vector of RFC 8037, appendix A.3."""
     raw = json.dumps(
         {
             "kty": "OKP",

@@ -62,7 +62,9 @@ def signed_by(*privates: Ed25519PrivateKey) -> dict[str, str]:
     return Signer(privates).headers("e-1", BODY, NOW)
 
 
-def test_ten_forged_signatures_for_eight_keys_cost_sixteen_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ten_forged_signatures_against_eight_keys_are_refused_after_sixteen_checks(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     strangers = [Ed25519PrivateKey.generate() for _ in range(10)]
     with counted_checks(monkeypatch) as checked:
         refusal(signed_by(*strangers), *EIGHT_KEYS)
@@ -89,8 +91,10 @@ def test_last_matching_key_is_tried_first_against_all_ten_signatures(monkeypatch
     assert checked == [EIGHT_KEYS[7].material] * 10
 
 
-def test_hmac_and_ed25519_keys_share_the_check_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For any mix of eight keys, a second signature by the last key is found."""
+def test_valid_second_signature_is_accepted_for_any_mix_of_eight_hmac_and_ed25519_keys(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """HMAC and Ed25519 keys share one limit on checks, which must still allow reaching the last key."""
     stranger = Ed25519PrivateKey.generate()
     for hmacs in range(8):
         secrets = [

@@ -58,7 +58,7 @@ def test_flipping_any_body_bit_invalidates_the_signature(key: VerifyingKey, sign
 
 @BOTH
 def test_flipping_any_header_bit_invalidates_the_signature(key: VerifyingKey, signed: dict[str, str]) -> None:
-    """Includes the unused bits at the end of base64, so a signature has only one valid encoding."""
+    """The flipped bits include base64's unused trailing bits, so a signature has only one valid encoding."""
     for name, value in signed.items():
         for position in range(len(value)):
             for bit in range(8):
@@ -76,7 +76,10 @@ def test_truncated_or_extended_body_is_refused(
 
 
 def test_rfc_8032_test_vector_is_reproduced_and_verified() -> None:
-    """Section 7.1, TEST 2. Its message is one byte, so the key also signs and verifies one of ours."""
+    """
+    The vector is TEST 2 of section 7.1. Its message is a single byte, so the test also signs and
+    verifies a Holdfast message with the same key.
+    """
     private = Ed25519PrivateKey.from_private_bytes(
         bytes.fromhex("4ccd089b28ff96da9db6c346ec114e0f5b8a319f35aba624da8cf6ed4fb8a6fb")
     )
@@ -134,7 +137,7 @@ def test_one_valid_signature_among_others_is_enough(spaces: str) -> None:
     assert check({**V1A_HEADERS, SIGNATURE_HEADER: header}, V1_KEY, V1A_KEY).key is V1A_KEY
 
 
-def test_while_keys_rotate_either_key_is_enough() -> None:
+def test_signature_by_the_old_or_the_new_key_is_accepted_during_rotation() -> None:
     other = Ed25519PrivateKey.generate()
     new = VerifyingKey(
         key_id="new",
@@ -170,8 +173,8 @@ def test_malformed_signature_is_refused(header: str) -> None:
     )
 
 
-def test_a_public_key_used_as_hmac_secret_forges_nothing() -> None:
-    """The classic confusion: a public key is known to all, so it must not serve as a secret."""
+def test_hmac_signature_made_with_the_public_key_as_secret_is_refused() -> None:
+    """This is the algorithm confusion attack: anyone can compute an HMAC with a public key."""
     headers = sign_v1(V1A_KEY.material, "e-1", SIGNED_AT, BODY)
     refusal(headers, V1A_KEY)
     relabelled = headers[SIGNATURE_HEADER].replace("v1,", "v1a,")
@@ -196,7 +199,7 @@ def test_signature_by_a_key_without_the_scope_is_refused() -> None:
     assert refusal(V1A_HEADERS, V1A_KEY, scope="sellers").reason is QuarantineReason.WRONG_SCOPE
 
 
-def test_one_signature_with_the_scope_is_enough_beside_one_without() -> None:
+def test_message_with_two_signatures_is_accepted_if_one_key_has_the_required_scope() -> None:
     sellers = VerifyingKey(
         key_id="s", scheme=Scheme.HMAC_SHA256, scopes=frozenset({"sellers"}), material=SECRET
     )
@@ -259,7 +262,7 @@ def test_a_timestamp_that_is_not_unix_seconds_is_refused(timestamp: object) -> N
 
 
 def test_headers_may_come_as_bytes_and_the_timestamp_as_a_number() -> None:
-    """What AMQP clients in other languages send for the same header."""
+    """AMQP clients in other languages may send the signature headers with these types."""
     check({**V1A_HEADERS, TIMESTAMP_HEADER: SIGNED_AT}, V1A_KEY)
     check({name: value.encode() for name, value in V1A_HEADERS.items()}, V1A_KEY)
 
@@ -300,7 +303,7 @@ def test_huge_header_is_refused_and_not_echoed(name: str) -> None:
 
 @BOTH
 @pytest.mark.parametrize("order", [1, -1])
-def test_a_sender_with_keys_of_both_schemes_signs_with_either(
+def test_sender_with_hmac_and_ed25519_keys_may_sign_with_either(
     key: VerifyingKey, signed: dict[str, str], order: int
 ) -> None:
     assert check(signed, *[V1_KEY, V1A_KEY][::order]).key is key

@@ -51,7 +51,7 @@ def an_ed25519_device():
 
 
 @pytest.mark.parametrize("make", [Device, an_rsa_device, an_ed25519_device])
-def test_a_signature_is_valid_for_one_text_and_one_key(make):
+def test_passkey_signature_is_refused_for_another_text_or_another_key(make):
     device = make()
     passkey = registered(device)
     assert PAGE.is_signed("text", device.sign("text"), passkey)
@@ -85,7 +85,7 @@ def test_configured_url_is_normalized_to_the_browsers_origin(setting, in_browser
     assert registered(Device(in_browsers), RelyingParty(HttpUrl(setting)))
 
 
-def test_the_longest_credential_fits_and_sha_1_is_refused():
+def test_registration_accepts_a_1023_byte_credential_id_and_refuses_a_sha_1_key():
     device = Device()
     device.credential_id = os.urandom(1023)
     device.cose_key = lambda: {1: 3, 3: -257, -1: os.urandom(512), -2: b"\1\0\1"}

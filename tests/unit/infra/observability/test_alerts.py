@@ -161,7 +161,7 @@ def test_the_example_configuration_loads_every_rule(name: str, identity: Identit
 
 @pytest.mark.system
 def test_scenario_with_a_wrong_expectation_fails(tmp_path: Path) -> None:
-    """A check that cannot fail proves nothing."""
+    """This test proves that the promtool scenarios can fail."""
     name = "HoldfastLedgerImbalance fires"
     document = read_yaml(SCENARIOS / "money.test.yaml")
     # Only one scenario: the others are slow and add nothing here.

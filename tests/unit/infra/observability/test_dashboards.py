@@ -119,7 +119,7 @@ def test_panels_have_unique_ids_and_titles_and_do_not_overlap(path: Path) -> Non
 
 @every_dashboard
 def test_every_panel_uses_the_data_source_variable(path: Path) -> None:
-    """An address or id of one installation would show nothing in any other."""
+    """A hard-coded data source would leave the panel empty in every other Grafana installation."""
     dashboard = read(path)
     variable, *_ = dashboard["templating"]["list"]
     assert (variable["name"], variable["type"], variable["query"]) == (

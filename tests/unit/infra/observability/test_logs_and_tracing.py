@@ -84,7 +84,7 @@ def test_log_line_from_a_thread_has_process_name_and_batch_ids(read_log: Lines) 
     )
 
 
-def test_obscure_log_event_gets_a_title_and_keeps_its_name(
+def test_log_event_with_a_configured_title_shows_both_title_and_event_name(
     read_log: Lines, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name = "bank_says_otherwise_than_people"
@@ -101,7 +101,7 @@ def test_obscure_log_event_gets_a_title_and_keeps_its_name(
     assert f"{title} ({name})" in capsys.readouterr().err
 
 
-def test_every_title_belongs_to_an_event_in_the_source() -> None:
+def test_every_log_title_belongs_to_a_log_event_in_the_source() -> None:
     root = Path(logs.__file__).parents[2]
     source = "".join(
         file.read_text()

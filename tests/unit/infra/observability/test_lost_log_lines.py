@@ -44,7 +44,10 @@ def test_lines_lost_to_a_closed_pipe_are_counted_without_an_exception() -> None:
 
 
 def test_process_without_stderr_keeps_running_and_counts_lost_lines() -> None:
-    """Python then has no `sys.stderr`, and descriptor 2 goes to the next file or socket that it opens."""
+    """
+    A process started with standard error closed has no `sys.stderr`, and file descriptor 2 is reused
+    for the next file or socket that the process opens.
+    """
     assert run_child("lost", None) == (0, ALL_LINES)
 
 

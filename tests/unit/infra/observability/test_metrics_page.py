@@ -26,8 +26,8 @@ def test_page_names_every_metric_of_rabbitmq_that_we_read() -> None:
     assert named == RABBITMQ_METRICS
 
 
-def test_workers_register_their_metrics_in_one_place() -> None:
-    """A metric that another module makes would be in no page, rule or dashboard."""
+def test_every_metric_that_workers_register_is_in_the_central_metric_list() -> None:
+    """A metric defined elsewhere would be missing from the metrics reference, alerts and dashboards."""
     in_one_place = {metric.name.removesuffix("_total") for metric in registered_metrics().values()}
     assert registered_in_process() <= in_one_place
 

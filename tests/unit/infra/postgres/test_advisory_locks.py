@@ -6,7 +6,7 @@ from infra.postgres.advisory_locks import REVISION_LOCKS, AdvisoryLock
 
 
 def test_lock_numbers_are_unique() -> None:
-    """An enum silently makes a second name for the same number an alias."""
+    """Python's enum raises no error for a duplicate number: the second name becomes an alias."""
     unique(AdvisoryLock)
     assert max(AdvisoryLock) < REVISION_LOCKS.start
 

@@ -53,15 +53,15 @@ def test_every_listed_column_exists():
     assert unknown == []
 
 
-def test_narrowed_rights_name_existing_roles_tables_and_privileges():
-    """A misspelt one would be ignored, and leave the role with the whole table."""
+def test_column_level_grants_name_existing_roles_tables_and_privileges():
+    """A misspelt entry would be ignored, and the role would keep its privilege on the whole table."""
     assert {*NARROWED, *COLUMNS} <= set(GRANTS)
     for process, tables in NARROWED.items():
         assert set(tables) <= set(KNOWN_COLUMNS), process
         assert {letter for letters in tables.values() for letter in letters} <= set("riu"), process
 
 
-def test_update_rights_on_signed_rows_are_limited_to_columns():
+def test_updates_of_tables_with_signed_rows_are_granted_per_column_unless_exempted():
     signed = {"holds", *(name for name, table in metadata.tables.items() if "content_hash" in table.c)}
     whole = {
         process: {
@@ -80,6 +80,6 @@ def test_no_worker_may_update_an_order_field():
 
 
 def test_each_hold_column_is_an_immutable_term_or_updatable_by_escrow():
-    """A term that is missing from `HOLD_TERMS` would not be immutable."""
+    """`HOLD_TERMS` lists the immutable columns of a hold, so a column omitted from it is not protected."""
     updated = NARROWED["escrow"]["holds"]["u"]
     assert sorted((*HOLD_TERMS, *updated)) == sorted(KNOWN_COLUMNS["holds"])

@@ -51,7 +51,7 @@ def test_database_time_advances_between_reads_regardless_of_the_host_clock() -> 
     assert clocks.known.now() == NOON + timedelta(seconds=5)
 
 
-def test_database_clock_step_is_followed_at_the_next_read() -> None:
+def test_jump_of_the_database_clock_is_adopted_at_the_next_reading() -> None:
     clocks = Clocks()
     clocks.read_database_time()
     clocks.database -= HOUR
@@ -59,7 +59,7 @@ def test_database_clock_step_is_followed_at_the_next_read() -> None:
     assert clocks.known.now() == NOON - HOUR
 
 
-def test_slow_clock_query_is_ignored() -> None:
+def test_slow_clock_query_is_not_reported_as_clock_skew() -> None:
     """A process suspended during the query would otherwise conclude that a correct clock is behind."""
     clocks = Clocks()
     clocks.read_database_time()
@@ -83,7 +83,7 @@ def test_clock_problem_states_the_direction_of_the_offset() -> None:
     assert clocks.known.problem == "this machine's clock is 600 s behind the database's"
 
 
-def test_database_clock_that_jumps_ahead_is_not_trusted() -> None:
+def test_confirmed_time_does_not_advance_when_the_database_clock_jumps_ahead() -> None:
     clocks = Clocks()
     clocks.read_database_time()
     clocks.database += HOUR
@@ -91,7 +91,7 @@ def test_database_clock_that_jumps_ahead_is_not_trusted() -> None:
     assert clocks.known.confirmed_until() == NOON + BOUND
 
 
-def test_lagging_host_clock_confirms_time_elapsed_since_the_clocks_agreed() -> None:
+def test_confirmed_time_keeps_advancing_after_the_host_clock_is_set_back() -> None:
     clocks = Clocks()
     clocks.read_database_time()
     clocks.own -= HOUR
@@ -100,8 +100,8 @@ def test_lagging_host_clock_confirms_time_elapsed_since_the_clocks_agreed() -> N
     assert clocks.known.confirmed_until() == NOON + timedelta(days=7) + BOUND
 
 
-def test_process_started_with_clock_skew_trusts_only_its_own_clock() -> None:
-    """It cannot know which clock is wrong, so nothing may happen early by either of them."""
+def test_confirmed_time_follows_the_host_clock_if_the_database_is_ahead_from_the_start() -> None:
+    """The process cannot know which clock is wrong, so a deadline must have passed on both clocks."""
     clocks = Clocks(database=NOON + HOUR)
     clocks.read_database_time()
     clocks.advance(60)

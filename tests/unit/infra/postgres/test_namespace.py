@@ -30,7 +30,7 @@ def test_longest_schema_name_keeps_role_and_login_names_within_63_characters():
 
 
 def test_lock_numbers_are_stable_and_differ_by_schema():
-    """Functions in the database, and processes of the previous release, hold these numbers."""
+    """Database functions and processes of the previous version take advisory locks by these numbers."""
     assert max(AdvisoryLock) < 2**33
     assert lock_number(AdvisoryLock.MIGRATION, "public") == 7_203_111_407
     assert lock_number(AdvisoryLock.MIGRATION, "north") == 715_203_381_581_758_959

@@ -6,8 +6,8 @@ from pathlib import Path
 from infra.postgres import tables
 
 
-def test_every_state_check_comes_from_an_enum() -> None:
-    """Reads the source, because a hand-written check gives the same SQL as one built from an enum."""
+def test_every_check_constraint_on_a_state_column_is_built_from_an_enum() -> None:
+    """The test reads the source code, because a hand-written constraint would give the same SQL."""
     checks = [
         ast.unparse(call.args[0])
         for path in Path(tables.__file__).parent.glob("*.py")

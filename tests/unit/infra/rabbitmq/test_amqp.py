@@ -31,7 +31,10 @@ def _nested(depth: int) -> bytes:
     ],
 )
 def test_an_undecodable_header_leaves_the_other_properties_intact(field: bytes) -> None:
-    """Stock pika raises in its read loop and closes the connection. Redelivery then breaks the next one."""
+    """
+    Unmodified pika raises an exception on such a header and closes the connection. The redelivered
+    message would then close every new connection too.
+    """
     headers = {"webhook-id": "e-1", "n": 2**40, "h": field, "list": [True, None], "x-stream-offset": 7}
     sent = pika.BasicProperties(
         content_type="c", content_encoding="e", headers=headers, message_id="m", user_id="shop.acme"

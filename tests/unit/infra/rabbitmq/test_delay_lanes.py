@@ -117,10 +117,9 @@ def test_retry_keeps_its_original_exchange_and_routing_key_for_any_delay(
     delays_ms: list[int], arrival: tuple[str, str, str]
 ) -> None:
     """
-    `basic.deliver` names an exchange of the delay ladder if the delay's lowest digit is 0.
-
-    Mistaking that for a first delivery would quarantine an order for its routing key, and lose its attempt
-    count.
+    A retry arrives with the name of a delay exchange if the lowest digit of its delay is 0. If it were
+    mistaken for a first delivery, it would lose its attempt count and be quarantined for having the
+    wrong routing key.
     """
     first = again = _delivered(*arrival, {"webhook-id": "e-1", **RETRY_HEADERS})
     for tries, delay_ms in enumerate(delays_ms, start=1):
@@ -140,7 +139,7 @@ def test_delayed_command_arrives_identical_to_an_undelayed_one(delay_ms: int, qu
 
 
 @pytest.mark.parametrize("delay_ms", [1, 999, 1000, 1001, MAX_DELAY_MS - 1, MAX_DELAY_MS])
-def test_boundary_delays_are_never_early(delay_ms: int) -> None:
+def test_minimum_and_maximum_delays_are_never_early_and_less_than_a_second_late(delay_ms: int) -> None:
     _, waited_ms, _ = _follow_route(*route("escrow.release", delay_ms))
     assert delay_ms <= waited_ms < delay_ms + 1000
 
@@ -169,7 +168,7 @@ def test_protection_period_waits_in_one_dedicated_delay_queue(days: int, early_m
 
 
 def test_delay_a_second_below_a_protection_period_uses_the_ladder() -> None:
-    """The period's own delay queue would deliver it a second or more late."""
+    """The protection period's dedicated delay queue would deliver the message at least a second late."""
     exchange, _ = route("escrow.release", 3 * DAY_SECONDS * 1000 - 1000, day_seconds=DAY_SECONDS)
     assert exchange.startswith("holdfast.delay.rung.")
 

@@ -41,7 +41,7 @@ def test_malformed_attempt_header_counts_as_zero(hostile: object) -> None:
 
 
 def test_retry_keeps_the_original_exchange_and_routing_key() -> None:
-    """The envelope check compares routing key and event type, and a delay queue's key would not match."""
+    """A message's routing key must match its event type, and the delay queue's routing key would not."""
     first = _arrived({"webhook-id": "w"}, exchange="holdfast.inbound", routing_key="order.paid")
     retry = retry_message(first, delay_ms=2000)
     again = _arrived(retry.headers, routing_key=retry.routing_key)
@@ -71,7 +71,7 @@ def test_external_sender_cannot_set_internal_headers() -> None:
 
 @pytest.mark.parametrize("exchange", ["holdfast.inbound", "", "amq.topic", "holdfast.events"])
 def test_internal_headers_are_ignored_on_externally_writable_queues(exchange: str) -> None:
-    """This includes the header names under which a retry preserves them."""
+    """The ignored headers include those in which a retry stores its original exchange and routing key."""
     forged = {
         "holdfast-attempt": 7,
         "holdfast-exchange": "holdfast.deliver",

@@ -89,7 +89,7 @@ def private_uses(path: Path) -> Iterator[str]:
                 yield used
 
 
-def test_private_parts_are_used_in_one_module() -> None:
+def test_private_pika_attributes_are_used_in_only_one_module() -> None:
     packages = ("accounting", "banks", "holdfast", "infra", "workers")
     paths = [path for package in packages for path in (ROOT / package).rglob("*.py")]
     uses_by_path = {path: list(private_uses(path)) for path in paths}
@@ -98,6 +98,9 @@ def test_private_parts_are_used_in_one_module() -> None:
 
 
 def test_pika_transports_still_have_the_max_recv_bytes_attribute() -> None:
-    """We override it because pika has no setting. If it were renamed, receiving would silently be slow."""
+    """
+    Holdfast overrides this private attribute because pika has no setting for the read size. If pika
+    renamed the attribute, receiving would become slow without any error.
+    """
     for transport in (io_services_utils._AsyncPlaintextTransport, io_services_utils._AsyncSSLTransport):
         assert transport._MAX_RECV_BYTES > 0

@@ -9,7 +9,7 @@ from infra.rabbitmq.queue_depth import UNKNOWN_DEPTH, QueueDepth
 
 
 def test_a_broker_that_hangs_leaves_the_depth_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Pika then raises an exception that is not one of its own error classes."""
+    """When the broker never answers, pika raises an exception outside its own exception hierarchy."""
     monkeypatch.setattr(amqp, "SOCKET_TIMEOUT_SECONDS", 0.3)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]

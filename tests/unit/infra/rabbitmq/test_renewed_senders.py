@@ -35,7 +35,7 @@ def test_renewal_adds_no_new_scope():
     assert list(renewed_senders(rights_of(first))) == [shop_user("acme", {"orders"})]
 
 
-def test_a_banks_user_is_renewed_under_its_installations_name():
+def test_renewed_bank_user_keeps_the_installation_suffix_in_its_name():
     old = replace(bank_user("first"), routing_keys={"holdfast.inbound": r"^(bank\.credited|bank\.debited)$"})
     [renewed] = renewed_senders(rights_of(old.of_installation("north")))
     assert renewed == replace(bank_user("first"), name="bank.first.north")

@@ -45,19 +45,21 @@ def test_rabbitmq_4_2_6_and_4_3_0_are_refused(version, is_refused):
     assert [finding.drift for finding in _version_findings(connection)] == expected
 
 
-def test_delayed_retries_are_reported_unless_disabled():
+def test_broker_policy_with_delayed_retries_is_reported_unless_they_are_disabled():
     assert reported({"delayed-retry-type": "returned", "delayed-retry-min": 1000}) == ["escrow.dispute"]
     assert reported({"delayed-retry-type": "disabled", "delayed-retry-min": 1000}) == []
 
 
 @pytest.mark.parametrize(("requeue_seconds", "longest_ms"), [(140, 60_000), (25, 1_250)])
-def test_a_disconnected_timeout_is_reported_if_it_outlasts_the_lease(requeue_seconds, longest_ms):
+def test_consumer_disconnected_timeout_too_long_for_the_consumer_lease_is_reported(
+    requeue_seconds, longest_ms
+):
     key = "consumer-disconnected-timeout"
     assert reported({key: longest_ms}, requeue_seconds=requeue_seconds) == []
     assert reported({key: longest_ms + 1}, requeue_seconds=requeue_seconds) == ["escrow.dispute"]
 
 
-def test_net_ticktime_too_long_for_the_lease_is_reported():
+def test_net_ticktime_too_long_for_the_consumer_lease_is_reported():
     assert reported(ticktime=15, requeue_seconds=25) == []
     assert reported(ticktime=60, requeue_seconds=25) == ["net_ticktime"]
 

@@ -75,8 +75,8 @@ def test_no_binding_names_an_object_that_is_not_declared() -> None:
         assert binding.destination in (exchanges if binding.to_exchange else QUEUES)
 
 
-def test_every_message_leaving_a_delay_lane_has_a_destination() -> None:
-    """An unroutable dead-lettered message stays in its delay queue, and a hundred of them block it."""
+def test_every_dead_letter_exchange_routes_unroutable_messages_to_the_orphans_exchange() -> None:
+    """An unroutable dead-lettered message stays in its queue, and 100 such messages block that queue."""
     exchanges = {exchange.name: exchange for exchange in WANTED.exchanges}
     for arguments in QUEUES.values():
         target = arguments.get("x-dead-letter-exchange")

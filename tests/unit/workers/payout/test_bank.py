@@ -165,7 +165,7 @@ def test_status_in_the_banks_response_is_returned_unchanged(state: str) -> None:
     ],
 )
 def test_explicit_rejection_of_a_submission_gives_refused_status(reply: Reply, reason: str) -> None:
-    """The same response to a status query gives unknown."""
+    """The same error response gives the status unknown when it answers a status query."""
     with bank_server(reply) as url:
         bank = HttpBank(url, timeout_s=5)
         assert bank.submit(INSTRUCTION) == TransferAnswer(BankStatus.REFUSED, reason)
@@ -191,7 +191,7 @@ def test_amounts_in_the_banks_response_are_read() -> None:
         )
 
 
-def test_released_field_names_of_a_response_still_work():
+def test_bank_response_still_exposes_the_field_names_of_earlier_versions():
     answer = TransferAnswer(BankStatus.UNKNOWN, detail="HTTP 502")
     assert (answer.word, answer.said) == (BankStatus.UNKNOWN, "HTTP 502")
     assert (
@@ -202,7 +202,7 @@ def test_released_field_names_of_a_response_still_work():
     )
 
 
-def test_never_seen_needs_an_explicit_bank_response_about_this_transfer() -> None:
+def test_status_is_never_seen_only_if_a_query_response_says_so_for_that_transfer() -> None:
     with bank_server(json_reply(404, error="never_seen", end_to_end_id="e/1")) as url:
         assert HttpBank(url, timeout_s=5).find("e/1").status is BankStatus.NEVER_SEEN
         assert HttpBank(url, timeout_s=5).find("e/2").status is BankStatus.UNKNOWN

@@ -61,7 +61,10 @@ def test_binary_header_values_are_restored_on_replay() -> None:
 
 
 def test_replayed_dead_letter_has_its_original_exchange_and_routing_key() -> None:
-    """Its routing key is validated again, and the queue's name would send it to quarantine."""
+    """
+    The consumer validates the routing key again, and would quarantine a message that had the
+    queue's name as its key.
+    """
     record = a_record(
         kind="dead_letter", headers=SIGNED | {"holdfast-exchange": "holdfast.inbound", "holdfast-attempt": 8}
     )
@@ -125,8 +128,11 @@ THROUGH_A_RUNG = {"body": AN_ORDER, "exchange": "holdfast.delay.rung.0"}
 
 
 @pytest.mark.parametrize("queue", ["payment.intake", "quarantine"])
-def test_event_quarantined_with_a_delay_routing_key_is_replayed_by_type(queue: str) -> None:
-    """The second case is the same message after a replay that used the delay ladder's key."""
+def test_event_quarantined_after_a_delayed_retry_is_replayed_with_its_type_as_routing_key(queue: str) -> None:
+    """
+    The `quarantine` case is the same message after an earlier replay under the routing key of
+    the delay queues.
+    """
     message = replayed_message(
         a_record(**THROUGH_A_RUNG, queue=queue, routing_key=ladder_key("payment.intake"))
     )
@@ -143,7 +149,7 @@ def test_message_without_a_type_cannot_be_replayed() -> None:
 
 
 @pytest.mark.parametrize("key", ["quarantine", ladder_key("quarantine")])
-def test_orphaned_quarantine_message_is_revalidated(key: str) -> None:
+def test_orphaned_message_meant_for_quarantine_is_replayed_to_the_inbound_exchange(key: str) -> None:
     headers = SIGNED | {"holdfast-exchange": "holdfast.unrouted", "holdfast-attempt": 1}
     message = replayed_message(
         a_record(**THROUGH_A_RUNG, kind="orphan", queue="orphans", routing_key=key, headers=headers)
@@ -194,7 +200,7 @@ def test_twice_orphaned_message_is_replayed_to_its_first_target() -> None:
         ("escrow.hold", ("holdfast.deliver", "escrow.hold")),
     ],
 )
-def test_origin_of_a_delayed_dead_letter_follows_from_queue_and_type(
+def test_dead_letter_from_a_delayed_retry_is_replayed_with_its_original_exchange_and_key(
     queue: str, first: tuple[str, str]
 ) -> None:
     message = replayed_message(

@@ -48,26 +48,33 @@ def listed(bank_status: BankStatus, *, amount: int = 100, id_: str = "a") -> Lis
         ("rejected", BankStatus.RETURNED),
     ],
 )
-def test_transfer_that_follows_the_bank_automatically_needs_no_decision(
+def test_transfer_that_matches_the_bank_or_will_be_updated_automatically_is_no_discrepancy(
     state: str, bank_status: BankStatus
 ) -> None:
     assert list(compare_transfers([known(state)], [listed(bank_status)])) == []
 
 
 @pytest.mark.parametrize("bank_status", [BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED])
-def test_lost_transfer_that_the_bank_made_needs_a_decision(bank_status: BankStatus) -> None:
+def test_transfer_executed_by_the_bank_but_missing_from_the_database_is_a_discrepancy(
+    bank_status: BankStatus,
+) -> None:
     (decision,) = compare_transfers([], [listed(bank_status)])
     assert (decision.what, decision.subject) == (DiscrepancyKind.UNKNOWN_TO_US, "a")
     assert "1.00 CNY" in decision.detail
 
 
-def test_lost_transfer_that_the_bank_rejected_moved_nothing() -> None:
+def test_transfer_rejected_by_the_bank_and_missing_from_the_database_is_no_discrepancy() -> None:
     assert list(compare_transfers([], [listed(BankStatus.REJECTED)])) == []
 
 
 @pytest.mark.parametrize("bank_status", [BankStatus.PENDING, BankStatus.SETTLED])
-def test_transfer_refused_here_but_paid_by_the_bank_needs_a_decision(bank_status: BankStatus) -> None:
-    """It was resent before its money was released again. The refusal is final, but the bank has paid."""
+def test_transfer_rejected_in_the_database_but_paid_by_the_bank_is_a_discrepancy(
+    bank_status: BankStatus,
+) -> None:
+    """
+    After a restore, the withdrawal was resent before its funds had been released again, and was
+    rejected for good. The bank had already paid the original.
+    """
     (decision,) = compare_transfers([known("rejected")], [listed(bank_status)])
     assert decision.what is DiscrepancyKind.PAID_THOUGH_REFUSED
     assert not may_be_old(decision)
@@ -82,7 +89,7 @@ def test_accepted_transfer_that_the_bank_does_not_list_needs_a_decision(state: s
 @pytest.mark.parametrize(
     "state", ["checking", "pending", "ready", "waiting", "rejected", "sending", "unknown", SETTLED_BY_HAND]
 )
-def test_possibly_unsent_transfer_need_not_be_at_the_bank(state: str) -> None:
+def test_transfer_that_may_not_have_been_sent_is_no_discrepancy_if_the_bank_lacks_it(state: str) -> None:
     assert list(compare_transfers([known(state)], [])) == []
 
 

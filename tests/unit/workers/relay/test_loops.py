@@ -95,7 +95,9 @@ def test_a_loop_is_stalled_from_a_failure_until_its_next_success() -> None:
     assert stalled_in_each_round("test", [ValueError(), None, RoundFailed(), None]) == [0, 1, 0, 1, 0]
 
 
-def test_long_round_counts_as_stalled_except_in_the_replay_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_iteration_marks_a_loop_as_stalled_except_for_the_replay_loop(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(loops, "_STALLED_SECONDS", 0.0)
     assert stalled_in_each_round("test", [None]) == [1, 1]
     assert stalled_in_each_round("replay", [None, ValueError()]) == [0, 0, 1]

@@ -18,12 +18,12 @@ def keys_of(item: Item) -> frozenset[int]:
 
 
 @given(batches)
-def test_every_item_is_in_exactly_one_round(batch: list[Item]) -> None:
+def test_splitting_a_batch_puts_every_item_in_exactly_one_sub_batch(batch: list[Item]) -> None:
     assert sorted(item for round_ in in_rounds(batch, keys_of) for item in round_) == sorted(batch)
 
 
 @given(batches)
-def test_no_key_appears_twice_in_a_round(batch: list[Item]) -> None:
+def test_no_two_items_of_a_sub_batch_share_a_key(batch: list[Item]) -> None:
     for round_ in in_rounds(batch, keys_of):
         keys = [key for item in round_ for key in keys_of(item)]
         assert len(keys) == len(set(keys))
@@ -39,7 +39,7 @@ def test_items_that_share_a_key_keep_their_order(batch: list[Item]) -> None:
 
 
 @given(st.lists(st.integers(), unique=True))
-def test_a_batch_without_repeats_is_one_round(batch: list[int]) -> None:
+def test_batch_without_repeated_keys_is_not_split(batch: list[int]) -> None:
     assert in_rounds(batch, lambda item: (item,)) == ([batch] if batch else [])
 
 

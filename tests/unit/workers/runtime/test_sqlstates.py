@@ -85,7 +85,10 @@ def test_server_failure_codes_discard_the_session(sqlstate: str) -> None:
 
 @pytest.mark.parametrize("sqlstate", ["42501", "42P01", "42703", "42883", "XX001"])
 def test_missing_privilege_or_object_is_an_outage_that_keeps_the_session(sqlstate: str) -> None:
-    """A new session would get the same error, and the rest of the schema is still usable."""
+    """
+    The connection is kept because a new one would get the same error, and the rest of the schema
+    is still usable.
+    """
     error = raised(sqlstate)
     assert classify_failure(error) is Failure.UNAVAILABLE
     assert not is_unavailable(error)

@@ -156,7 +156,10 @@ def test_adaptive_concurrency_never_times_out_a_single_worker_receiver(seconds):
 
 
 def test_concurrency_adapts_to_slow_and_to_parallel_receivers():
-    """A receiver that turns slow has too few timeouts to count as down. A parallel one gets all eight."""
+    """
+    A receiver that becomes slow causes fewer than five timeouts, too few to count as down.
+    A receiver with eight workers gets eight concurrent requests.
+    """
     assert send_backlog(workers=1, seconds=2.5, limit=8)[0] < 5
     assert send_backlog(workers=8, seconds=2.5) == (0, 8)
 

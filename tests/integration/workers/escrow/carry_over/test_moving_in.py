@@ -143,7 +143,7 @@ def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
     assert shop.balances() == {"available": 10_000, "bank_cash": -10_000}
 
 
-def test_credit_with_a_wrong_amount_or_another_possible_owner_is_refused(shop):
+def test_carry_over_refuses_a_bank_credit_with_the_wrong_amount_or_another_possible_owner(shop):
     other = HandlerShop(shop.harness, prefix="THEIRS")
     unpaid = shop.order(bank_reference="INV-4711")
     paid = shop.order()
@@ -189,7 +189,7 @@ def test_erased_seller_in_the_list_is_refused_with_the_line_number(shop):
     assert shop.has("ann") == 0
 
 
-def test_check_command_reports_doubtful_rows_before_any_transfer(cli, shop, tmp_path):
+def test_check_carry_over_reports_lost_leading_zeros_erased_sellers_and_invalid_amounts(cli, shop, tmp_path):
     shop.order(splits={"0123": 100, "00124": 100, "1000": 100})
     shop.enrol("0007", "gone")
     shop.command(EraseSeller(shop=shop.id, seller="gone", why="x"))
@@ -278,7 +278,7 @@ def run_within(shop, connection, command):
     return command.run(session, within=connection)
 
 
-def test_lost_carry_over_is_repeated_under_the_same_ids(shop):
+def test_carry_over_repeated_after_a_rollback_gets_the_same_event_and_posting_ids(shop):
     command = shop.carrying(shop.entry(300), ann="1", bob="2")
     ids = f"""
         SELECT event_id, data ->> 'credit_id' FROM events WHERE shop_id = '{shop.id}'
@@ -314,7 +314,7 @@ def test_concurrent_carry_overs_book_once(shop):
 
 @pytest.mark.parametrize(("currency", "days"), [("SEK", -2), ("DKK", 0), ("PLN", 1)])
 def test_carried_over_money_is_safeguarded_and_its_reversal_is_a_shortfall(cli, shop, currency, days):
-    """The bank's day is before, on or after the day of the carry-over."""
+    """The bank books the incoming transfer before, on or after the day on which the carry-over is run."""
     shop.currency = currency
     day = today() + timedelta(days)
     account = an_account(cli, shop.harness, currency)

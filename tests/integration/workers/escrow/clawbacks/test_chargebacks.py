@@ -41,7 +41,10 @@ def payment_id(harness: Harness, order: dict[str, object]) -> object:
 def test_charged_back_hold_is_not_released_under_either_funding_policy(
     harness: Harness, funding: str
 ) -> None:
-    """`announced` trusts the shop that money will arrive; here the bank has reported its reversal."""
+    """
+    The `announced` policy normally releases without waiting for the bank's credit, but not once the
+    bank has reversed the payment.
+    """
     shop = harness.a_shop(funding=funding)
     order = held_order(harness, shop)
     assert types(charged_back(harness, order)) == ["order.unfunded"]
@@ -60,7 +63,7 @@ def test_chargeback_claws_back_nothing_that_was_not_released(harness: Harness, s
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :shop", shop=shop) == 0
 
 
-def test_a_new_credit_confirms_a_charged_back_order_again(harness: Harness) -> None:
+def test_new_bank_credit_funds_a_charged_back_order_again(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     charged_back(harness, order)
@@ -69,7 +72,7 @@ def test_a_new_credit_confirms_a_charged_back_order_again(harness: Harness) -> N
     assert types(released_now(harness, shop, order)) == ["hold.released"]
 
 
-def test_a_due_hold_is_released_with_the_new_credit(harness: Harness) -> None:
+def test_due_hold_of_a_charged_back_order_is_released_when_a_new_credit_arrives(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     charged_back(harness, order)
@@ -166,7 +169,7 @@ def _of_shop_and_seller(harness: Harness, shop: str, *accounts: str) -> tuple[in
     return tuple(whole.get(account, 0) + seller.get(account, 0) for account in accounts)
 
 
-def test_new_credit_reverses_the_clawback(harness: Harness) -> None:
+def test_new_bank_credit_after_a_chargeback_reverses_the_clawback(harness: Harness) -> None:
     """The seller earned the money, and the bank has confirmed the buyer's payment again."""
     shop = harness.a_shop(fee_bps=250)
     order, _ = hold_that_is(harness, shop, "released")
@@ -203,7 +206,7 @@ def test_each_repeated_chargeback_is_clawed_back_once(harness: Harness) -> None:
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :shop", shop=shop) == 3
 
 
-def test_settling_clawbacks_again_changes_nothing(harness: Harness) -> None:
+def test_repeated_settle_clawbacks_command_changes_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, "released")
     command = SettleClawbacks.model_validate({"payment_ids": (payment_id(harness, order),)})
@@ -282,7 +285,9 @@ def test_refund_requested_after_a_chargeback_waits_for_the_new_credit(harness: H
 
 
 @pytest.mark.parametrize("state", ["released", "refunded"])
-def test_timer_after_a_chargeback_leaves_a_closed_hold_alone(harness: Harness, state: str) -> None:
+def test_release_timer_after_a_chargeback_does_not_change_a_released_or_refunded_hold(
+    harness: Harness, state: str
+) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     charged_back(harness, order)
@@ -295,7 +300,10 @@ def test_timer_after_a_chargeback_leaves_a_closed_hold_alone(harness: Harness, s
 
 @pytest.mark.parametrize("state", ["held", "frozen", "released", "refunded"])
 def test_late_credit_does_not_change_a_holds_state(harness: Harness, state: str) -> None:
-    """Under `announced` a hold may be released before its credit; the credit then only confirms it."""
+    """
+    Under the `announced` funding policy, a hold may be released before the bank's credit arrives.
+    The credit then only marks the order as funded.
+    """
     shop = harness.a_shop(funding="announced")
     order, _ = hold_that_is(harness, shop, state, funded=False)
     emitted = harness.send_bank_events(bank_credited(credit_data(order)))

@@ -54,7 +54,9 @@ def test_clawback_takes_the_available_balance_and_the_rest_is_owed(cli: Holdfast
     )
 
 
-def test_clawback_without_name_or_order_is_booked_once_a_day(cli: Holdfast, harness: Harness) -> None:
+def test_identical_clawback_without_id_or_order_is_booked_only_once_per_day(
+    cli: Holdfast, harness: Harness
+) -> None:
     shop, seller = a_seller_with(harness, 10_000)
     first = claw_back(cli, shop, seller, 100, "--json").json
     again = claw_back(cli, shop, seller, 100)
@@ -227,8 +229,8 @@ def test_clawback_of_a_charged_back_order_is_refused(cli: Holdfast, harness: Har
     assert balances(cli, shop, seller)["available"] == 50_000
 
 
-def test_clawback_from_an_older_release_can_still_be_undone(cli: Holdfast, harness: Harness) -> None:
-    """It has no name and no order, so only its id identifies it."""
+def test_clawback_booked_by_an_older_version_can_still_be_undone(cli: Holdfast, harness: Harness) -> None:
+    """Such a clawback has no operator-given name and no order, so it is undone by its internal id."""
     shop, seller = a_seller_with(harness, 10_000)
     made = claw_back(cli, shop, seller, 1_000, "--id", "c-1", "--json").json
     with harness.engine.begin() as connection:
@@ -241,7 +243,9 @@ def test_clawback_from_an_older_release_can_still_be_undone(cli: Holdfast, harne
     assert balances(cli, shop, seller)["available"] == 10_000
 
 
-def test_a_clawback_can_name_an_order_that_is_only_held(cli: Holdfast, harness: Harness) -> None:
+def test_clawback_for_an_unreleased_order_is_taken_from_the_available_balance(
+    cli: Holdfast, harness: Harness
+) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=10_000)
     order = order_data(splits={seller: 5_000})

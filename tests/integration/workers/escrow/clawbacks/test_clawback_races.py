@@ -70,7 +70,10 @@ def in_this_order(harness: Harness, shop: str, *acts: Act) -> None:
 def test_incoming_money_racing_a_first_clawback_pays_the_debt(
     make_harness: Callable[[ScriptedBank], Harness], taking: str, coming: str, first: str
 ) -> None:
-    """Without the lock both would commit, and the seller would owe 10,000 and could withdraw 10,000."""
+    """
+    Without a lock between the two transactions, the seller would end up owing 10,000 while also
+    being able to withdraw 10,000.
+    """
     bank = ScriptedBank(submit=[SETTLED if "returned" in coming else PENDING], find=[REJECTED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())

@@ -91,7 +91,7 @@ def test_later_releases_pay_off_the_debt_first(harness: Harness) -> None:
     assert "debt_paid" not in emitted.data, "nothing was owed any more"
 
 
-def test_releases_of_one_batch_pay_one_debt_once(harness: Harness) -> None:
+def test_several_releases_in_one_batch_repay_a_sellers_debt_only_once(harness: Harness) -> None:
     shop = harness.a_shop()
     claw_back(harness, a_clawback(shop, 5_000))
     for order in [held_order(harness, shop, splits={SELLER: 3_000}) for _ in range(3)]:
@@ -116,7 +116,7 @@ def test_release_with_a_100_percent_fee_repays_no_debt(harness: Harness) -> None
     assert owed_by(harness, shop) == 5_000
 
 
-def test_clawbacks_on_one_seller_in_one_transaction_share_the_balance(harness: Harness) -> None:
+def test_clawbacks_in_one_transaction_together_take_at_most_the_available_balance(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
     assert claw_back(harness, *[a_clawback(shop, 4_000) for _ in range(3)]) == 3
     assert available(harness, shop) == 0

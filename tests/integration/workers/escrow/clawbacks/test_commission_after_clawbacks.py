@@ -89,7 +89,9 @@ def seller_and_fees(shop, order):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("most", [1, pytest.param(60, marks=pytest.mark.release)])
 @pytest.mark.parametrize("by_card", [False, True])
-def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, most):
+def test_final_balances_do_not_depend_on_the_sequence_of_clawbacks_refunds_and_chargebacks(
+    harness, by_card, most
+):
     shop = new_shop(harness, by_card=by_card)
     chance = random.Random(1)  # noqa: S311
     runs = []
@@ -111,7 +113,10 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, 
 
 @pytest.mark.parametrize("by_card", [False, True])
 def test_commission_covers_the_sellers_shortfall_caused_by_a_manual_clawback(harness, by_card):
-    """The seller has 50.00 left of the order, and would bear 52.20. Undoing returns only the clawback."""
+    """
+    After a clawback of 40.00, the seller has 50.00 left but would bear 52.20 of the chargeback, so
+    the commission covers 2.20. Undoing the clawback returns only its 40.00.
+    """
     shop = new_shop(harness, by_card=by_card)
     order = released_order(shop)
     claw_back(shop, order, 40_00)
@@ -126,7 +131,7 @@ def test_commission_covers_the_sellers_shortfall_caused_by_a_manual_clawback(har
 
 @pytest.mark.release
 @pytest.mark.parametrize("by_card", [False, True])
-def test_clawback_that_covers_a_chargeback_cannot_be_undone(harness, by_card):
+def test_manual_clawback_cannot_be_undone_while_a_chargeback_depends_on_its_money(harness, by_card):
     shop = new_shop(harness, by_card=by_card)
     order = released_order(shop)
     claw_back(shop, order, 40_00)
@@ -182,8 +187,11 @@ UPGRADES = {
 
 @pytest.mark.release
 @pytest.mark.parametrize("history", UPGRADES)
-def test_fee_split_booked_by_0_10_1_is_kept_until_reversed(harness, monkeypatch, history):
-    """Version 0.10.1 took 7.00 from the commission when a chargeback or refund reversed 30.00."""
+def test_commission_deducted_by_version_0_10_1_stays_as_booked_until_reversed(harness, monkeypatch, history):
+    """
+    After a manual clawback, version 0.10.1 took 7.00 of a 30.00 chargeback or refund from the
+    commission, instead of the proportional 3.00.
+    """
     by_card, booked, later, ends_with = UPGRADES[history]
     shop = new_shop(harness, by_card=by_card)
     order = released_order(shop)

@@ -105,7 +105,7 @@ def open_shop(cli, make_harness, tmp_path):
     return lambda currency, **bank: Shop(cli, make_harness(ScriptedBank(**bank)), currency, tmp_path)
 
 
-def test_moving_money_between_sellers_does_not_spend_the_card_deposit(open_shop):
+def test_moving_money_between_sellers_leaves_the_shops_deposit_available_for_card_fees(open_shop):
     shop = open_shop("SEK")
     shop.deposit(10_00)
     shop.claw_back("ann", "20.00")

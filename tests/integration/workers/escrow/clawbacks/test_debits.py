@@ -44,7 +44,10 @@ def refusals(harness: Harness, line: str) -> list[str]:
 
 
 def test_bank_can_reverse_only_its_own_credits(harness: Harness) -> None:
-    """The credit is at another bank, so this debit waits for a credit at its own bank."""
+    """
+    A debit from another bank leaves the order funded, and is matched only with a later credit from
+    that other bank.
+    """
     shop = harness.a_shop()
     order = held_order(harness, shop)
     harness.send_bank_events(bank_debited(debit_data(order), bank="other-bank"))
@@ -86,10 +89,13 @@ def test_debit_arriving_before_its_credit_cancels_that_credit(harness: Harness) 
 
 
 @pytest.mark.parametrize("comes_again", [True, False])
-def test_audit_counts_chargebacks_and_new_credits_regardless_of_their_timestamps(
+def test_audit_flags_a_release_after_a_chargeback_only_if_no_new_credit_followed(
     harness: Harness, *, comes_again: bool
 ) -> None:
-    """The clock may have been set back between a debit and the new credit."""
+    """
+    The audit must not rely on timestamps to order the chargeback and the new credit, because the
+    clock may have been set back between them.
+    """
     shop = harness.a_shop()
     order = held_order(harness, shop)
     if comes_again:
@@ -181,7 +187,10 @@ def test_known_debit_id_with_other_content_is_recorded_as_a_conflict(harness: Ha
 
 
 def test_debit_that_raced_its_credit_is_settled_by_the_overdue_scan(harness: Harness) -> None:
-    """Both commit without seeing the other: the credit has confirmed its order, the debit is left over."""
+    """
+    The debit and the credit commit without seeing each other, so the order is funded and the debit
+    stays unmatched until the scan.
+    """
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     charged_back(harness, order)

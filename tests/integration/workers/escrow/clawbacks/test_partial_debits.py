@@ -106,7 +106,10 @@ def test_partial_debit_after_release_is_clawed_back_and_restored_on_repayment(ha
 
 
 def test_manual_clawback_cannot_be_undone_while_it_covers_a_partial_debit(harness: Harness) -> None:
-    """Operators have clawed back everything, so the chargeback takes nothing more from the seller."""
+    """
+    Operators have already clawed back the whole order, so the bank's partial debit takes nothing
+    more from the seller. Undoing the clawback would leave that debit uncovered.
+    """
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     released_now(harness, shop, order)
@@ -143,8 +146,13 @@ def test_fully_reversed_order_needs_a_new_credit_of_the_whole_amount(harness: Ha
     assert balance(harness.engine, shop, "a")["available"] == 6_000
 
 
-def test_partial_debit_reduces_an_unsubmitted_refund_then_is_the_shops_loss(make_harness: Any) -> None:
-    """The buyer's bank has already repaid that part, so the refund must not pay it again."""
+def test_partial_debit_reduces_an_unsent_refund_but_is_the_shops_loss_after_the_refund(
+    make_harness: Any,
+) -> None:
+    """
+    The bank has already returned the debited amount to the buyer, so the refund must not pay it
+    again.
+    """
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[SETTLED])
     harness: Harness = make_harness(bank)
     shop = harness.a_shop()
@@ -169,8 +177,13 @@ def test_partial_debit_reduces_an_unsubmitted_refund_then_is_the_shops_loss(make
     assert [tuple(row) for row in refund] == [("failed", 4_000)]
 
 
-def test_clawbacks_remain_while_a_refund_is_pending_and_money_is_missing(make_harness: Any) -> None:
-    """If reversed early, they would be repeated later against a seller who may have withdrawn the money."""
+def test_clawback_is_not_reversed_while_the_order_is_underfunded_with_a_pending_refund(
+    make_harness: Any,
+) -> None:
+    """
+    A clawback that is reversed too early would have to be repeated, when the seller may already
+    have withdrawn the money.
+    """
     harness: Harness = make_harness(ScriptedBank(submit=[PENDING], find=[PENDING]))
     shop = harness.a_shop()
     order, line = paid_order(harness, shop, splits={"a": 6_000, "b": 4_000})
@@ -198,10 +211,9 @@ def test_retried_refund_omits_the_reversed_part_and_repays_the_seller(
     make_harness: Any, refunded: int, clawed_back: int
 ) -> None:
     """
-    The bank reverses 30.00 while the refund is in flight, so they are clawed back from a released seller.
-    Then the refund fails.
-
-    The buyer already has these 30.00. The retry sends that much less, and the seller gets the difference.
+    While a refund is in flight, the bank reverses 30.00 of the payment, which is clawed back from a
+    seller whose hold was released. The refund then fails. Because the buyer already has the 30.00,
+    the retry sends up to that much less, and the seller is repaid the amount saved.
     """
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[REJECTED])
     harness: Harness = make_harness(bank)
@@ -241,7 +253,9 @@ def test_ambiguous_debit_blocks_the_order_until_its_credit_is_identified(harness
     assert only_event(emitted, "hold.released").data["amount"] == 5_900
 
 
-def test_debit_decided_as_no_reversal_is_not_rematched_when_repeated(harness: Harness) -> None:
+def test_debit_that_operators_ruled_not_a_reversal_is_not_matched_when_reported_again(
+    harness: Harness,
+) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     debit = debit_data(order, amount=4_000, statement_line=fresh("debit"))
@@ -288,7 +302,10 @@ def test_overdue_scan_applies_a_partial_debit_whose_command_was_lost(harness: Ha
 
 
 def test_partial_debit_racing_a_release_or_refund_is_deducted_once(harness: Harness) -> None:
-    """Whichever transaction locks the hold first, the seller gets exactly the remainder."""
+    """
+    Whichever transaction locks the hold first, the seller gets the order amount less the debit, any
+    refund and the fee.
+    """
     shop = harness.a_shop(fee_bps=250)
     for beside in ("a release", "a refund"):
         order, line = paid_order(harness, shop)

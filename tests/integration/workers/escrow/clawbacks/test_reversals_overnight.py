@@ -100,7 +100,7 @@ def new_shop(clock, database_url):
     ("withdrawn", "withdrawn_next_morning", "released_next_morning", "shortfall"),
     [(0, 0, 0, 0), (5_000, 0, 0, 5_000), (0, 18_000, 0, 18_000), (15_000, 0, 30_000, 15_000)],
 )
-def test_safeguarding_covers_a_reversal_from_the_sellers_balance_of_that_day(  # noqa: PLR0917
+def test_safeguarding_shortfall_is_the_part_of_a_reversal_that_the_seller_has_withdrawn(  # noqa: PLR0917
     new_shop, is_card, withdrawn, withdrawn_next_morning, released_next_morning, shortfall
 ):
     shop = new_shop()
@@ -117,7 +117,7 @@ def test_safeguarding_covers_a_reversal_from_the_sellers_balance_of_that_day(  #
     assert shop.checked(today()).difference_minor == (0 if later else -shortfall)
 
 
-def test_sellers_balance_covers_several_reversals_only_once(new_shop):
+def test_safeguarding_counts_a_sellers_balance_only_once_against_several_reversals(new_shop):
     shop = new_shop()
     sales = [shop.sold(), shop.sold(), shop.sold(is_card=True)]
     later = shop.paid(90_000)
@@ -129,7 +129,7 @@ def test_sellers_balance_covers_several_reversals_only_once(new_shop):
     assert shop.checked().difference_minor == -24_000
 
 
-def test_a_clawback_does_not_count_before_its_reversals_day(new_shop):
+def test_clawback_for_todays_reversal_does_not_change_yesterdays_safeguarding_figures(new_shop):
     shop = new_shop()
     sale = shop.sold()
     shop.morning()
@@ -141,7 +141,7 @@ def test_a_clawback_does_not_count_before_its_reversals_day(new_shop):
     assert shop.figures() == expected
 
 
-def test_one_clawback_for_two_days_is_divided_between_them(new_shop):
+def test_safeguarding_splits_one_clawback_between_the_days_of_its_two_reversals(new_shop):
     shop = new_shop()
     sale = shop.sold()
     shop.morning()
@@ -191,7 +191,7 @@ def test_each_seller_of_a_cart_bears_only_their_own_part(new_shop):
     assert "held" not in by
 
 
-def test_a_later_reversal_does_not_cover_a_release_before_the_credit(new_shop):
+def test_todays_reversal_does_not_remove_yesterdays_shortfall_from_an_unfunded_release(new_shop):
     shop = new_shop(funding="announced")
     shop.release(order := shop.transfer_order(20_000))
     shop.morning()
@@ -201,7 +201,7 @@ def test_a_later_reversal_does_not_cover_a_release_before_the_credit(new_shop):
     assert shop.figures() == (-18_000, {"available": 18_000})
 
 
-def test_day_is_not_recorded_while_a_clawback_is_queued(new_shop):
+def test_day_is_not_due_for_closing_while_a_clawback_is_queued(new_shop):
     def is_due():
         with shop.harness.engine.begin() as connection:
             close_statements(connection)

@@ -260,8 +260,11 @@ def test_chargeback_racing_a_release_either_holds_or_claws_back(harness: Harness
     assert "available" not in balance(harness.engine, shop, SELLER)
 
 
-def test_clawback_of_a_chargeback_sees_a_release_in_progress(harness: Harness) -> None:
-    """The release has read the order as funded before the chargeback; the clawback waits for its lock."""
+def test_chargeback_during_a_release_in_progress_claws_back_the_released_amount(harness: Harness) -> None:
+    """
+    The release reads the order as funded just before the chargeback commits. The clawback must wait
+    for the release's lock on the hold.
+    """
     shop = harness.a_shop()
     harness.released_order(shop)
     order, release = a_due_order(harness, shop)
@@ -329,7 +332,7 @@ def test_refund_racing_a_chargeback_is_not_sent(harness: Harness, turn: int) -> 
 
 
 @pytest.mark.parametrize("turn", range(4))
-def test_clawback_racing_a_release_gives_the_right_net_balance(harness: Harness, turn: int) -> None:
+def test_clawback_racing_a_release_is_deducted_exactly_once(harness: Harness, turn: int) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 1_000}))
     _, release = a_due_order(harness, shop)
@@ -380,7 +383,7 @@ def book_clawback(harness: Harness, shop: str, amount: int, *, seller: str = SEL
         )
 
 
-def test_batch_waiting_for_a_payment_lock_holds_no_earlier_hold_lock(harness: Harness) -> None:
+def test_batch_does_not_lock_an_orders_holds_while_waiting_for_its_payment_lock(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     batch = (refund_requested(shop, order, {SELLER: 1_000}), order_cancelled(shop, order))

@@ -117,8 +117,11 @@ def test_repeated_dispute_gets_its_first_answer_with_the_same_event_id(harness: 
     assert "asked_again_by" in same_content[1].data
 
 
-def test_a_refused_dispute_stays_refused(harness: Harness) -> None:
-    """A refusal is final for its key, unless the order was unknown (test_books_from_events.py)."""
+def test_repeating_a_rejected_dispute_returns_the_same_rejection(harness: Harness) -> None:
+    """
+    A rejection is final for its dispute id. The exception is a rejection for an unknown order,
+    which test_books_from_events.py covers.
+    """
     shop = harness.a_shop()
     order = harness.released_order(shop)
     dispute_id = fresh("d")

@@ -91,7 +91,9 @@ def statement(shop, seller_id):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("most", [4, pytest.param(120, marks=pytest.mark.release)])
 @pytest.mark.parametrize("by_card", [False, True])
-def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, most):
+def test_final_balances_do_not_depend_on_the_sequence_of_refunds_chargebacks_and_release(
+    harness, by_card, most
+):
     deposit = 1_000_000 if by_card else 0
     chance = random.Random(1)  # noqa: S311
     shop = new_shop(harness, by_card=by_card, deposit=deposit)
@@ -115,8 +117,12 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, 
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("released_at", range(4))
-def test_cancelling_a_refund_also_cancels_its_named_fee(harness, released_at):
-    """The provider pays a rebate of 27.00, and nothing or half of the postage."""
+def test_cancelling_a_refund_restores_the_commission_on_its_unpaid_part(harness, released_at):
+    """
+    Each order has a 27.00 refund and an 8.00 postage refund that comes entirely from the
+    commission. The provider pays the first refund, and none or half of the second before it is
+    cancelled.
+    """
     shop = new_shop(harness, by_card=True, deposit=100_00)
     unpaid, half_paid = orders = sell(shop, PARCEL, PARCEL)
 
@@ -144,7 +150,7 @@ def test_cancelling_a_refund_also_cancels_its_named_fee(harness, released_at):
 
 
 @pytest.mark.parametrize("by_card", [False, True])
-def test_resolution_returns_the_fee_that_it_names(harness, by_card):
+def test_dispute_resolution_refunds_exactly_the_commission_that_it_specifies(harness, by_card):
     shop = new_shop(harness, by_card=by_card)
     [order] = sell(shop, PARCEL)
     harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
@@ -168,8 +174,11 @@ def test_card_resolution_with_a_fee_beyond_the_remaining_hold_passes_the_audit(h
 
 
 @pytest.mark.parametrize("line_first", [False, True])
-def test_the_shop_returns_a_fee_only_from_its_payable_balance(harness, line_first):
-    """The provider's fee has used 13.00 of the commission of 18.00. Its refund line costs 3.33 more."""
+def test_refund_from_the_commission_is_rejected_until_the_shops_balance_covers_it(harness, line_first):
+    """
+    The provider's fee leaves 5.00 of the 18.00 commission, too little for the 8.00 postage refund.
+    In one variant, an earlier refund in the provider's report uses another 3.33.
+    """
     shop = new_shop(harness, by_card=True)
     [order] = sell(shop, PARCEL)
     shop.release(order)
@@ -186,8 +195,12 @@ def test_the_shop_returns_a_fee_only_from_its_payable_balance(harness, line_firs
     assert_all_agree(shop)
 
 
-def test_refund_is_refused_if_its_chargeback_needs_the_same_commission(harness):
-    """A pays 20 % and B nothing. The refund costs the shop 6.00 more, and the remaining chargeback 0.67."""
+def test_refund_is_rejected_if_reallocating_a_provider_refund_would_overdraw_the_shops_balance(harness):
+    """
+    Seller A pays 20 % commission and seller B none. The provider has refunded 100.00, and the shop
+    now assigns 80.00 of it to A. That costs the shop 6.00 more in commission, and the unassigned
+    remainder another 0.67, but the shop's balance is only 6.00.
+    """
     shop = new_shop(harness, by_card=True)
     order = shop.order_data(splits={"a": 100_00, "b": 100_00})
     order["splits"][0]["fee"] = 20_00
@@ -227,7 +240,7 @@ def test_postage_refund_from_the_fee_does_not_debit_the_seller(harness):
     assert_all_agree(shop)
 
 
-def test_a_won_chargeback_pays_the_sellers_debt_with_the_corrected_amount(harness):
+def test_won_chargeback_returns_all_its_debits_to_the_seller_and_repays_debt_first(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     seller = order["order_id"]
@@ -330,7 +343,7 @@ def test_operators_can_name_the_fee_for_a_closed_shop(harness):
     assert shop.has(id_) == 90_00
 
 
-def test_imported_refund_with_a_fee_matches_the_shops_repeated_request(harness):
+def test_shop_repeating_an_imported_refund_with_a_fee_is_not_rejected_or_charged_twice(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     id_ = order["order_id"]

@@ -226,8 +226,13 @@ def test_a_refund_of_an_unconfirmed_order_waits_for_the_credit(harness: Harness,
 
 @pytest.mark.parametrize("when", ["early", "due", "unfunded"])
 @pytest.mark.parametrize("state", ["released", "refunded"])
-def test_timer_leaves_a_closed_hold_alone(harness: Harness, state: str, when: str) -> None:
-    """A timer for a released hold is late or a duplicate, because no hold is released early."""
+def test_release_timer_does_not_change_a_released_or_refunded_hold(
+    harness: Harness, state: str, when: str
+) -> None:
+    """
+    A released hold is always past its due time, so the `early` and `due` cases differ only for a
+    refunded hold.
+    """
     shop = harness.a_shop(funding="announced")
     order, _ = hold_that_is(harness, shop, state, funded=when != "unfunded")
     if when != "early" and state == "refunded":
@@ -254,7 +259,10 @@ def test_repeated_hold_command_changes_nothing_in_any_state(harness: Harness, st
 
 @pytest.mark.parametrize("state", ["held", "frozen", "released", "refunded"])
 def test_suspending_a_shop_does_not_affect_its_existing_holds(harness: Harness, state: str) -> None:
-    """Its sellers and buyers keep what they were promised: an open hold is still released."""
+    """
+    A suspended shop's sellers and buyers keep what they were promised, so an open hold is still
+    released when due.
+    """
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop)
@@ -266,7 +274,7 @@ def test_suspending_a_shop_does_not_affect_its_existing_holds(harness: Harness, 
         assert state_of(harness, order) == state
 
 
-def test_unknown_orders_refund_waits_for_the_replay_unless_itself_replayed(harness):
+def test_during_a_replay_an_unknown_orders_refund_is_deferred_if_new_and_rejected_if_replayed(harness):
     shop = harness.a_shop()
     event = refund_requested(shop, order_data(), {SELLER: 10_000})
     harness.execute(

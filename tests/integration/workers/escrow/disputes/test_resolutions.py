@@ -30,7 +30,7 @@ from tests.workflow_support.harness import DAY_SECONDS, Harness
 TWO_SELLERS = {"a": 6_000, "b": 4_000}
 
 
-def test_dispute_won_by_the_seller_early_is_released_when_due(harness: Harness) -> None:
+def test_hold_whose_dispute_the_seller_wins_early_is_released_only_when_due(harness: Harness) -> None:
     shop = harness.a_shop(protection_days=3)
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
@@ -147,7 +147,10 @@ def test_resolution_cannot_refund_a_seller_outside_its_dispute(harness: Harness)
 
 
 def test_a_resolution_takes_nothing_from_a_released_hold(harness: Harness) -> None:
-    """The dispute froze the other seller's part only; what was released stays with its seller."""
+    """
+    The dispute froze only seller B's hold. Seller A's hold was already released, so the resolution
+    cannot refund from it.
+    """
     shop = harness.a_shop()
     order = held_order(harness, shop, splits=TWO_SELLERS)
     first = disputed(harness, shop, order, seller_ids=["b"])
@@ -214,7 +217,10 @@ def test_a_dispute_that_was_refused_cannot_be_resolved(harness: Harness) -> None
 
 
 def test_suspended_shops_resolution_is_rejected_until_it_is_active_again(harness: Harness) -> None:
-    """Its keys may be stolen, so they must not move money to the buyer or to the seller."""
+    """
+    A suspended shop's keys may be stolen, so its resolutions must move no money to the buyer or the
+    seller.
+    """
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)

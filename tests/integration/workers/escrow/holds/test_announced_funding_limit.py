@@ -63,7 +63,7 @@ def run_overdue_scan(harness: Harness) -> None:
     harness.run()
 
 
-def test_first_hold_over_the_limit_blocks_later_ones_until_headroom_returns(
+def test_hold_over_the_unfunded_release_limit_blocks_later_holds_until_it_is_funded(
     harness: Harness, shop: str
 ) -> None:
     first, second, _third = due_orders(harness, shop, 600, 500, 100)
@@ -83,7 +83,9 @@ def test_first_hold_over_the_limit_blocks_later_ones_until_headroom_returns(
     assert exposed(harness, shop) == 100
 
 
-def test_currency_without_a_limit_gets_zero_if_another_currency_has_one(harness: Harness, shop: str) -> None:
+def test_currency_without_a_limit_allows_no_unfunded_release_if_another_currency_has_one(
+    harness: Harness, shop: str
+) -> None:
     paid, unpaid = (order_data(splits={"s-1": amount}, currency="USD") for amount in (5, 9_000_000))
     for order in (paid, unpaid):
         harness.send_orders(order_paid(shop, order))
@@ -101,7 +103,9 @@ def test_currency_without_a_limit_gets_zero_if_another_currency_has_one(harness:
     assert released(harness, shop) == [5, 9_000_000]
 
 
-def test_recovered_clawback_frees_headroom(harness: Harness, shop: str) -> None:
+def test_fully_recovered_chargeback_does_not_count_against_the_unfunded_release_limit(
+    harness: Harness, shop: str
+) -> None:
     [order] = due_orders(harness, shop, 900)
     harness.send_bank_events(bank_credited(credit_data(order)))
     harness.fire_timers("release_hold")
@@ -122,7 +126,7 @@ def test_concurrent_releases_cannot_exceed_the_limit_together(harness: Harness, 
     assert exposed(harness, shop) == 600
 
 
-def test_a_clawback_ends_the_alert_on_a_release_without_a_credit(harness, shop):
+def test_clawing_back_an_unfunded_release_removes_it_from_the_alert_count(harness, shop):
     def count():
         with harness.engine.connect() as connection:
             return count_released_without_credit(connection, older_than_seconds=0, limit=1_000)

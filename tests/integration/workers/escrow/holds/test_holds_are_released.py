@@ -161,7 +161,10 @@ def test_hold_from_an_older_version_uses_its_shops_funding_policy(harness: Harne
 
 @pytest.mark.system
 def test_credit_just_before_the_due_time_sets_a_second_timer(harness: Harness) -> None:
-    """A timer that fires while the credit commits may not see the credit."""
+    """
+    The original timer could fire while the credit is still committing, and so find the order
+    unfunded.
+    """
     shop = harness.a_shop()
     order = a_held_order(harness, shop, funded=False)
     harness.pass_protection(shop, order["order_id"], but_for="30 seconds")

@@ -108,7 +108,7 @@ def test_outage_delays_a_release_by_its_own_duration_after_it_ends(day, outages,
     assert release_at == day.at(due)
 
 
-def test_the_gauge_shows_the_whole_delay_by_consecutive_outages(day):
+def test_release_delay_gauge_shows_the_total_delay_from_consecutive_outages(day):
     order = day.order_due(10)
     for start in (1, 10, 11.5, 13):
         day.outage(start, start + 1)
@@ -143,7 +143,7 @@ def test_dispute_still_queued_when_the_delay_ends_prevents_the_release(day, harn
     assert state_of(harness, order) == "frozen"
 
 
-def test_outage_delay_is_reported_as_protection_period_and_not_as_lag(day, harness):
+def test_hold_delayed_by_an_outage_counts_as_protected_and_not_as_overdue(day, harness):
     order = day.order_due(11)
     day.outage(10, 12)
     day.go_to(13)
@@ -160,7 +160,7 @@ def test_outage_delay_is_reported_as_protection_period_and_not_as_lag(day, harne
     assert REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum") - lag == pytest.approx(360)
 
 
-def test_pause_delays_only_its_shops_releases_for_twice_its_duration(day, harness):
+def test_release_pause_delays_only_that_shops_releases_by_twice_the_pauses_length(day, harness):
     others = day.order_due(11, harness.a_shop())
     order = day.order_due(11)
     later = day.order_due(15)
@@ -183,7 +183,7 @@ def test_pause_delays_only_its_shops_releases_for_twice_its_duration(day, harnes
     assert day.is_released_at(15, later)
 
 
-def test_overdue_scan_sets_no_timer_for_a_paused_hold_with_headroom(day, harness):
+def test_overdue_scan_skips_a_paused_hold_although_it_fits_the_exposure_limit_again(day, harness):
     order = day.order_due(9, funded=False)
     day.go_to(10)
     hold_id = harness.value(
@@ -208,7 +208,7 @@ def test_shop_stays_paused_when_the_global_pause_ends(day, harness):
     assert day.is_released_at(20, order)
 
 
-def test_pause_after_a_restore_spares_holds_that_may_be_paid_out(day, harness):
+def test_pause_after_a_restore_does_not_block_holds_due_in_the_lost_period(day, harness):
     paid_out = day.order_due(9)
     order = day.order_due(11)
     harness.execute(
@@ -220,7 +220,7 @@ def test_pause_after_a_restore_spares_holds_that_may_be_paid_out(day, harness):
     assert [day.state_at(day.at(12), each_order) for each_order in (paid_out, order)] == ["released", "held"]
 
 
-def test_lost_resumption_releases_its_holds_again_and_later_ones_stay_paused(day, harness):
+def test_pause_whose_end_was_lost_in_a_restore_blocks_only_holds_that_come_due_later(day, harness):
     overdue = day.order_due(7)
     paid_out = day.order_due(9)
     later = day.order_due(15)

@@ -63,7 +63,7 @@ def credit_and_lose_its_commands(harness, order):
 
 
 @pytest.mark.parametrize("days_late", [1, 3, 4, 40])
-def test_the_period_runs_from_the_credit(harness, clock, shop, days_late):
+def test_protection_period_starts_when_the_bank_credit_arrives(harness, clock, shop, days_late):
     order = held_order(harness, shop, funded=False)
     held = only_event(harness.emitted, "order.held")
     assert release_at(held) == now(harness) + PERIOD
@@ -78,7 +78,7 @@ def test_the_period_runs_from_the_credit(harness, clock, shop, days_late):
     )
 
 
-def test_a_dispute_after_a_late_transfer_finds_the_money_held(harness, clock, shop):
+def test_dispute_within_the_period_after_a_late_bank_credit_freezes_the_hold(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     passes(harness, clock, 4 * DAY)
     credited_again(harness, order)
@@ -157,7 +157,9 @@ def test_a_delivery_before_the_credit_does_not_start_the_period(harness, clock, 
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_stale_due_date_allows_no_release_before_the_period_restarts(harness, clock, shop):
+def test_hold_funded_after_its_original_due_date_cannot_be_released_before_a_new_period_ends(
+    harness, clock, shop
+):
     order = held_order(harness, shop, funded=False)
     passes(harness, clock, 4 * DAY)
     credit_and_lose_its_commands(harness, order)
@@ -193,8 +195,11 @@ def test_repeated_command_emits_hold_scheduled_once(harness, clock, shop):
     assert only_event(harness.emitted, "hold.scheduled") == scheduled
 
 
-def test_replay_does_not_release_by_a_stale_due_date(harness, clock, shop):
-    """The command that would have restarted the period was lost."""
+def test_replay_does_not_release_a_newly_funded_hold_on_its_original_due_date(harness, clock, shop):
+    """
+    The bank credit arrives after the original due date, and the command that should restart the
+    protection period is lost.
+    """
     order = held_order(harness, shop, funded=False)
     passes(harness, clock, 4 * DAY)
     credit_and_lose_its_commands(harness, order)
@@ -227,7 +232,7 @@ def test_card_orders_period_starts_without_waiting_for_funding(harness, clock):
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_hold_keeps_the_period_start_in_force_when_it_was_created(harness, clock):
+def test_changing_the_shops_period_start_setting_does_not_affect_existing_holds(harness, clock):
     shop = a_shop(harness)
     before = held_order(harness, shop, funded=False)
     clock.step(3_600)
@@ -242,7 +247,7 @@ def test_hold_keeps_the_period_start_in_force_when_it_was_created(harness, clock
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_option_cannot_be_combined_with_announced_funding(harness, shop):
+def test_period_start_at_funding_cannot_be_combined_with_announced_funding(harness, shop):
     for command in (
         AddShop(shop=shop, funding="announced"),
         AddShop(shop=a_shop(harness, funding="announced"), period_starts="funding"),
@@ -251,6 +256,6 @@ def test_option_cannot_be_combined_with_announced_funding(harness, shop):
             execute(harness, command)
 
 
-def test_option_is_refused_until_the_upgrade_is_finalized(harness):
+def test_period_start_at_funding_is_refused_until_the_upgrade_is_finalized(harness):
     with unfinalized(harness.engine, "0090"), pytest.raises(CommandFailed, match="migrate --finalize"):
         a_shop(harness, period_starts="funding")

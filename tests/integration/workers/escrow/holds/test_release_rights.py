@@ -6,7 +6,7 @@ from sqlalchemy.exc import ProgrammingError
 from infra.postgres.roles import role_name
 
 
-def test_a_release_fails_without_a_grant_that_it_needs(harness):
+def test_hold_release_fails_if_the_escrow_role_lacks_a_table_grant(harness):
     harness.execute(f"REVOKE ALL ON available_balances FROM {role_name('escrow')}")
     with pytest.raises(ProgrammingError, match="permission denied for table available_balances"):
         harness.released_order(harness.a_shop())

@@ -57,14 +57,14 @@ def story(harness, clock):
     harness.execute("DELETE FROM forgotten")
 
 
-def test_a_hold_is_released_after_the_next_successful_check(story):
+def test_due_hold_is_released_only_after_the_next_successful_api_check(story):
     story.check(-1)
     assert story.state_at(0) == "held"
     story.check(1)
     assert story.state_at(1) == "released"
 
 
-def test_a_short_failure_delays_a_release_only_while_it_lasts(story):
+def test_short_api_failure_delays_a_release_only_while_it_lasts(story):
     story.check(-2)
     story.check(-1, 6, problem="status 502")
     assert story.state_at(6) == "held"
@@ -72,7 +72,7 @@ def test_a_short_failure_delays_a_release_only_while_it_lasts(story):
     assert story.state_at(7) == "released"
 
 
-def test_a_dispute_retried_after_an_api_outage_finds_the_money(story):
+def test_dispute_retried_just_after_an_api_outage_still_freezes_the_hold(story):
     story.check(-20)
     for second in range(-19, 100, 7):
         story.check(second, problem="status 502")
@@ -92,13 +92,13 @@ def test_releases_are_delayed_by_the_duration_of_the_api_outage(story):
     assert story.state_at(221) == "released"
 
 
-def test_a_hold_that_was_due_before_the_failure_is_released(story):
+def test_hold_that_was_due_before_the_api_failed_is_released(story):
     story.check(1)
     story.check(2, problem="status 502")
     assert story.state_at(2) == "released"
 
 
-def test_a_check_made_while_the_clock_was_ahead_releases_nothing(story):
+def test_api_check_dated_in_the_future_does_not_allow_a_release(story):
     story.check(3_600)
     assert story.state_at(0) == "held"
     story.check(1)
@@ -115,13 +115,13 @@ def test_releases_resume_once_no_relay_checks_the_api(story):
     assert story.state_at(30) == "released"
 
 
-def test_hold_due_in_a_period_lost_in_restore_needs_no_check(story):
+def test_hold_due_in_a_period_lost_in_a_restore_is_released_without_an_api_check(story):
     story.check(-60)
     story.lose_data(until_second=1)
     assert story.state_at(600) == "released"
 
 
-def test_data_loss_dated_in_the_future_does_not_waive_the_check(story):
+def test_data_loss_dated_in_the_future_does_not_waive_the_api_check(story):
     story.lose_data(until_second=3_600)
     story.check(-2)
     story.check(-1, problem="status 502")

@@ -38,8 +38,8 @@ def test_an_order_is_held_for_each_of_its_sellers(harness: Harness) -> None:
     assert balance(harness.engine, shop) == {"incoming": -10_000, "received": 10_000}
 
 
-def test_the_ids_of_an_order_never_change(harness: Harness) -> None:
-    """A replay after a restore must produce the ids that an earlier release gave out."""
+def test_order_always_gets_the_same_payment_hold_and_event_ids(harness: Harness) -> None:
+    """A replay after a restore must produce the same ids as an earlier version of Holdfast did."""
     execute(harness, AddShop(shop="acme"))
     order = order_data(order_id="o-1", paid_at="2026-11-23T09:00:00.123999+01:00")
     [held] = harness.send_orders(order_paid("acme", order))
@@ -63,7 +63,7 @@ def test_repeated_message_gets_the_first_answer_with_the_same_event_id(harness: 
     assert payments_of(harness, shop) == 1
 
 
-def test_order_repeated_in_another_event_gets_the_first_answer_and_a_copy(harness: Harness) -> None:
+def test_order_resent_under_a_new_event_id_gets_the_original_answer_plus_a_copy(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     [first] = harness.send_orders(order_paid(shop, order))
@@ -76,7 +76,9 @@ def test_order_repeated_in_another_event_gets_the_first_answer_and_a_copy(harnes
     assert payments_of(harness, shop) == 1
 
 
-def test_duplicate_sent_before_the_answer_exists_gets_a_copy_later(harness: Harness) -> None:
+def test_overdue_scan_answers_a_duplicate_order_that_arrived_before_the_original_was_answered(
+    harness: Harness,
+) -> None:
     shop = harness.a_shop()
     order = order_data()
     first = order_paid(shop, order)
@@ -89,7 +91,10 @@ def test_duplicate_sent_before_the_answer_exists_gets_a_copy_later(harness: Harn
 
 
 def test_event_repeated_before_its_answer_exists_is_answered_once(harness: Harness) -> None:
-    """The escrow worker has not held the order yet; the only answer is emitted when it does."""
+    """
+    Both copies arrive before the escrow worker has held the order. The worker emits a single answer
+    when it holds the order.
+    """
     shop = harness.a_shop()
     event = order_paid(shop)
     assert len(harness.send_orders(event, event)) == 1
@@ -155,8 +160,11 @@ def test_a_conflict_names_the_first_field_that_differs(harness, change):
     assert emitted.data["detail"].endswith(f"already received with different {next(iter(change))}")
 
 
-def test_event_ids_are_unique_per_key_scope(harness: Harness) -> None:
-    """Otherwise the holder of the sellers key could use up the ids of orders."""
+def test_event_id_used_with_the_sellers_key_can_still_be_used_for_an_order(harness: Harness) -> None:
+    """
+    Event ids are unique per key scope. Otherwise whoever holds the key for seller requests could
+    block orders by using their event ids first.
+    """
     shop = harness.a_shop()
     platform = harness.platform(shop)
     event_id = fresh("e")
@@ -172,8 +180,11 @@ def test_event_ids_are_unique_per_key_scope(harness: Harness) -> None:
     )
 
 
-def test_seller_events_from_an_older_release_are_deduplicated(harness: Harness) -> None:
-    """Older releases stored the source without a scope; a captured enrolment must still be a duplicate."""
+def test_seller_event_stored_by_an_older_version_is_still_recognized_as_a_duplicate(harness: Harness) -> None:
+    """
+    Older versions stored an event's source without the key scope. An enrolment stored in that form
+    must not be processed again when someone resends it.
+    """
     shop = harness.a_shop()
     event = harness.platform(shop).enrols("s-1")
     first = harness.send_seller_requests(event)
@@ -241,7 +252,10 @@ def test_a_bank_reference_that_another_order_has_is_refused(harness: Harness) ->
 
 @pytest.mark.parametrize("spell", [str, str.lower], ids=["as it was", "in small letters"])
 def test_reference_of_a_legacy_order_cannot_be_reused(harness: Harness, spell: Callable[[str], str]) -> None:
-    """Such an order has no `reference_key`, so no unique index knows its reference."""
+    """
+    An order stored by an older version has no `reference_key`, so the unique index cannot detect
+    that its bank reference is reused.
+    """
     shop = harness.a_shop()
     other_shop = harness.a_shop()
     old = order_data()
@@ -311,7 +325,10 @@ def test_only_one_of_eight_concurrent_versions_of_an_order_is_held(harness: Harn
 
 
 def test_follow_up_messages_are_written_to_the_outbox_with_the_order(harness: Harness) -> None:
-    """A process that dies right after its commit has published nothing; the rows are there for the relay."""
+    """
+    If the worker dies right after its commit, the relay can still publish the messages from the
+    outbox.
+    """
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))

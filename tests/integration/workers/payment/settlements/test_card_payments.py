@@ -106,7 +106,7 @@ def test_order_is_funded_whichever_of_order_report_and_credit_arrives_first(shop
     assert shop.balances() == {"bank_cash": -30_400, "held": 30_000, "fees": 400}
 
 
-def test_announced_order_is_funded_after_its_release_without_double_counting(new_shop):
+def test_order_released_before_its_settlement_causes_a_shortfall_of_only_the_provider_fee(new_shop):
     shop = new_shop(funding="announced")
     orders = [shop.order() for _ in range(3)]
     shop.release(*orders)
@@ -144,7 +144,7 @@ def test_corrected_report_replaces_an_earlier_one_only_until_booked(shop):
     assert states(shop) == ["booked", "replaced", "replaced"]
 
 
-def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_shop):
+def test_credit_is_matched_by_the_providers_payer_account_unless_two_settlements_fit_it(new_shop):
     shop = new_shop(payer=PAYER)
     other = new_shop(payer=PAYER, currency=shop.currency)
     alone = shop.order(500)
@@ -172,7 +172,7 @@ def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_sh
     assert shop.surplus() == 0
 
 
-def test_unmatched_line_goes_to_suspense_without_blocking_the_others(shop, new_shop):
+def test_unmatched_report_entry_goes_to_suspense_without_blocking_the_other_entries(shop, new_shop):
     good = shop.order()
     short = shop.order()
     misnamed = shop.order()
@@ -230,7 +230,7 @@ def test_an_order_can_be_cancelled_only_before_its_provider_has_paid(shop):
     assert shop.surplus() == 0
 
 
-def test_card_refund_is_settled_by_its_line_without_a_bank_transfer(shop):
+def test_card_refund_is_settled_by_its_report_entry_without_a_bank_transfer(shop):
     order = shop.order(splits={"s-1": 6_000, "s-2": 4_000})
     later = shop.order()
     shop.settle(line("payment", order, fee=200))
@@ -340,7 +340,7 @@ def test_a_refund_from_the_providers_dashboard_is_a_partial_reversal(shop):
     assert shop.surplus() == 0
 
 
-def test_a_refund_line_does_not_overtake_the_shops_earlier_request(shop):
+def test_refund_entry_in_a_report_waits_for_the_shops_earlier_queued_refund_request(shop):
     order = shop.order()
     harness = shop.harness
     shop.settle(line("payment", order))
@@ -354,7 +354,7 @@ def test_a_refund_line_does_not_overtake_the_shops_earlier_request(shop):
 
 
 @pytest.mark.parametrize("count", [1, 2])
-def test_late_refunds_and_their_lines_do_not_wait_for_each_other(shop, count):
+def test_refund_requests_after_release_and_their_report_entries_do_not_deadlock(shop, count):
     harness = shop.harness
     harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :id", id=shop.id)
     orders = [shop.order() for _ in range(count)]
@@ -406,7 +406,7 @@ def test_chargeback_is_booked_before_its_fee_and_undone_by_its_reversal(shop):
 
 
 @pytest.mark.parametrize("kind", ["chargeback", "refund"])
-def test_negative_lines_fee_does_not_block_its_orders_funding(harness, kind):
+def test_fee_on_a_refund_or_chargeback_entry_does_not_block_the_orders_funding(harness, kind):
     shop = CardShop(harness)
     shop.deposit(100)
     order = shop.order(62)
@@ -416,7 +416,7 @@ def test_negative_lines_fee_does_not_block_its_orders_funding(harness, kind):
     assert states(shop) == ["booked"]
 
 
-def test_released_reserve_is_booked_although_its_fee_is_missing_from_clearing(harness):
+def test_released_provider_reserve_is_booked_and_its_fee_charged_to_the_platform_balance(harness):
     shop = CardShop(harness)
     shop.deposit(100)
     shop.settle(line("reserve", gross=-30))
@@ -443,7 +443,7 @@ def test_a_providers_credit_never_funds_an_order_paid_by_transfer(new_shop):
     assert shop.credited(order) == [0]
 
 
-def test_a_negative_settlement_is_carried_through_several_others(shop):
+def test_negative_settlement_is_offset_against_several_later_settlements(shop):
     lost = shop.order()
     small = shop.order(6_000)
     large = shop.order(20_000)
@@ -483,7 +483,7 @@ def test_reversed_settlement_with_a_refund_keeps_safeguarding_balanced(shop):
     assert shop.surplus() == 0
 
 
-def test_a_stray_payment_goes_to_the_shop_less_its_fee(shop):
+def test_unmatched_payment_assigned_to_the_shop_is_credited_net_of_the_provider_fee(shop):
     stray = line("payment", gross=10_000, fee=200, reference="unknown")
     settlement_id = shop.report(stray)
     shop.entry(9_800, settlement_id)
@@ -507,7 +507,7 @@ def test_provider_reserve_reduces_the_shops_payable_balance(shop):
     assert shop.surplus() == 0
 
 
-def test_a_negative_settlement_is_carried_forward(shop):
+def test_negative_settlement_is_offset_against_the_next_settlement(shop):
     first = shop.order()
     second = shop.order()
     shop.settle(line("payment", first))
@@ -572,7 +572,7 @@ def test_a_debit_that_may_reverse_a_settlements_credit_blocks_its_orders(shop):
     assert shop.surplus() == 0
 
 
-def test_safeguarding_follows_the_banks_day_and_not_the_booking_day(shop):
+def test_safeguarding_counts_a_settlement_on_the_banks_date_and_not_the_processing_date(shop):
     def requirement(day):
         with shop.harness.engine.connect() as connection:
             return read_requirement(connection, shop.currency, day).minor
@@ -586,7 +586,7 @@ def test_safeguarding_follows_the_banks_day_and_not_the_booking_day(shop):
     assert [requirement(day) for day in (yesterday(), today(), tomorrow)] == [9_800, 10_800, 11_290]
 
 
-def test_the_work_per_line_does_not_grow_with_the_report(shop):
+def test_booking_a_settlement_takes_as_many_sql_statements_for_300_entries_as_for_3(shop):
     def statements(count):
         orders = [shop.order_data(100) for _ in range(count)]
         shop.harness.send_orders(*(order_paid(shop.id, order) for order in orders))
@@ -605,7 +605,9 @@ def test_the_work_per_line_does_not_grow_with_the_report(shop):
     assert statements(300) == statements(3)
 
 
-def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url, new_shop):
+def test_bank_events_role_has_the_grants_to_book_and_reverse_a_mixed_settlement(
+    harness, database_url, new_shop
+):
     shop = new_shop()
     shop.deposit(1_000)
     refunded = shop.order()
@@ -651,7 +653,7 @@ def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url,
         "UPDATE payments SET funded_at = now(), charged_back_at = NULL WHERE cancelled_at IS NULL",
     ],
 )
-def test_the_audit_finds_a_changed_row(harness, statement):
+def test_audit_finds_tampering_with_settlement_card_movement_or_payment_rows(harness, statement):
     shop = CardShop(harness)
     shop.deposit(10)
     shop.order()
@@ -674,7 +676,7 @@ def test_the_audit_finds_a_changed_row(harness, statement):
         ("line_key = gen_random_uuid()", "is missing"),
     ],
 )
-def test_the_audit_compares_each_line_with_its_signed_event(harness, change, fault):
+def test_audit_finds_a_report_entry_that_differs_from_its_signed_event(harness, change, fault):
     shop = CardShop(harness)
     changed = line("payment", shop.order_data(), fee=10)
     settlement_id = shop.report(changed, line("fee", gross=-5))
@@ -697,7 +699,7 @@ def test_audit_passes_after_the_modules_other_tests(harness):
         assert prove_inbox(connection, newest=None).broken == ()
 
 
-def test_late_order_is_funded_only_if_the_payable_balance_covers_its_fee(new_shop):
+def test_order_arriving_after_its_settlement_is_funded_only_if_the_shop_covers_its_fee(new_shop):
     shop = new_shop(funding="announced")
     shop.deposit(1_000)
     late = [shop.order_data() for _ in range(3)]
@@ -709,7 +711,7 @@ def test_late_order_is_funded_only_if_the_payable_balance_covers_its_fee(new_sho
     assert shop.credited(*late) == [10_000, 10_000, 0]
 
 
-def test_a_late_order_loads_only_its_own_lines(new_shop, monkeypatch):
+def test_order_arriving_after_its_settlement_loads_only_its_own_report_entries(new_shop, monkeypatch):
     shop = new_shop()
     orders = [shop.order_data() for _ in range(50)]
     uncovered = [shop.order() for _ in range(5)]

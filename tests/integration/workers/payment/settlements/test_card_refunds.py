@@ -59,7 +59,7 @@ def test_chargeback_booked_before_the_hold_exists_reduces_the_hold(shop, chargeb
 
 
 @pytest.mark.parametrize("kind", ["refund", "chargeback"])
-def test_refund_request_that_funds_a_fully_deducted_order_notifies_once(shop, kind):
+def test_refund_requests_for_a_fully_deducted_order_emit_only_one_more_order_funded_event(shop, kind):
     order = paid(shop)
     shop.settle(line(kind, order, -10_000))
     for minor in (800, 9_200):
@@ -73,7 +73,7 @@ def test_refund_request_that_funds_a_fully_deducted_order_notifies_once(shop, ki
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
+def test_refund_entries_settle_the_oldest_refund_first_and_reversals_reopen_the_newest_first(shop):
     order = paid(shop)
     first = request(shop, order, 3_000)
     second = request(shop, order, 2_000)
@@ -139,7 +139,7 @@ def test_two_dispute_refunds_in_one_batch_are_offset_against_the_chargeback(shop
     assert of(shop, "s-2") == {"available": 1_500}
 
 
-def test_after_the_refund_period_only_an_assignment_moves_the_loss(shop):
+def test_after_the_refund_window_only_a_loss_assignment_moves_a_deduction_between_sellers(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.release(order)
     shop.settle(line("refund", order, -3_000))
@@ -177,7 +177,7 @@ def test_moving_a_loss_after_the_release_never_creates_a_debt(new_shop, gone, le
     )
 
 
-def test_concurrent_refund_request_and_line_are_counted_once(shop, database_url):
+def test_refund_request_racing_its_report_entry_reduces_the_hold_once(shop, database_url):
     orders = [shop.order() for _ in range(12)]
     shop.settle(*(line("payment", order) for order in orders))
     settlement_id = shop.report(*(line("refund", order, -3_000) for order in orders))
@@ -197,7 +197,7 @@ def test_concurrent_refund_request_and_line_are_counted_once(shop, database_url)
     assert shop.surplus() == 0
 
 
-def test_fully_charged_back_order_is_refunded_until_the_chargeback_is_reversed(shop):
+def test_fully_charged_back_order_shows_as_refunded_until_the_chargeback_is_reversed(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     dispute_id = fresh("d")
     shop.settle(line("chargeback", order, -10_000))
@@ -217,7 +217,7 @@ def test_fully_charged_back_order_is_refunded_until_the_chargeback_is_reversed(s
     assert shop.surplus() == 0
 
 
-def test_deductions_beyond_the_order_wait_for_the_platform_balance(shop):
+def test_deductions_exceeding_the_order_are_booked_only_once_the_platform_balance_covers_them(shop):
     order = paid(shop)
     other = shop.order(20_000)
     request(shop, order, 3_000)
@@ -259,7 +259,7 @@ def test_the_charge_and_refund_of_a_cancelled_order_cancel_out(shop, together):
     assert emitted(shop, "order.funded") == emitted(shop, "order.unfunded") == []
 
 
-def test_repeated_line_id_is_booked_again_only_after_its_reversal(shop):
+def test_repeated_report_entry_id_is_booked_again_only_after_its_reversal(shop):
     order = shop.order()
     shop.settle(payment := line("payment", order))
     shop.settle(line("capture_reversal", order, -10_000), payment, line("payment", shop.order(1)))
@@ -305,7 +305,7 @@ def test_cancelled_refund_that_the_provider_pays_anyway_is_deducted_once(shop):
     assert of(shop) == {"held": 7_000}
 
 
-def test_unpaid_orders_refund_can_be_cancelled_and_then_the_order(shop):
+def test_unpaid_order_can_be_cancelled_after_its_refund_is_cancelled(shop):
     order = shop.order()
     cancel(shop, request(shop, order, 3_000))
     assert of(shop) == {"held": 10_000}
@@ -362,7 +362,7 @@ _PAIRED = {
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("case", _PAIRED)
-def test_order_charged_twice_by_the_legacy_rule_is_listed_and_corrected(shop, case):
+def test_order_deducted_twice_by_an_older_version_is_listed_and_can_be_corrected(shop, case):
     steps, had, twice, right = _PAIRED[case]
     with unfinalized(shop.harness.engine, "0077"):
         order = paid(shop)
@@ -397,7 +397,7 @@ def test_order_charged_twice_by_the_legacy_rule_is_listed_and_corrected(shop, ca
 
 
 @pytest.mark.parametrize("account", ["held", "available"])
-def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, account):
+def test_overcharge_goes_to_the_shop_if_it_has_already_compensated_the_seller(new_shop, account):
     shop = new_shop(refund_days=30)
     with unfinalized(shop.harness.engine, "0077"):
         order = paid(shop)
@@ -413,7 +413,7 @@ def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, ac
     assert overcharges(shop) == []
 
 
-def test_lines_left_waiting_by_the_legacy_rule_are_booked_after_finalize(shop):
+def test_report_entries_left_unbooked_before_an_upgrade_are_booked_once_it_is_finalized(shop):
     with unfinalized(shop.harness.engine, "0077"):
         lost = paid(shop)
         captured = shop.order(splits={"s-2": 10_000})
@@ -432,7 +432,9 @@ def test_lines_left_waiting_by_the_legacy_rule_are_booked_after_finalize(shop):
     assert overcharges(shop) == [(3_000, "resolve")]
 
 
-def test_each_database_role_has_the_grants_for_its_part(harness, database_url, new_shop):
+def test_worker_roles_have_the_grants_for_card_chargebacks_and_refund_cancellations(
+    harness, database_url, new_shop
+):
     shop = new_shop(refund_days=30)
     shop.deposit(5_000)
     order = paid(shop, s_1=6_000, s_2=4_000)

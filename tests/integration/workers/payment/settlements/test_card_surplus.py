@@ -67,7 +67,7 @@ def reported_surplus(shop, order):
         ),
     ],
 )
-def test_the_surplus_follows_the_providers_lines(shop, steps):
+def test_reported_surplus_is_updated_by_each_payment_refund_chargeback_and_reversal_entry(shop, steps):
     order = shop.order(4_000)
     for kind, gross, surplus, held in steps:
         shop.settle(line(kind, order, gross))
@@ -94,7 +94,7 @@ def test_an_exact_payment_has_no_surplus_and_no_event(shop):
     assert surplus_events(shop) == []
 
 
-def test_surplus_absorbs_a_refund_line_and_leaves_the_refund_partly_open(shop):
+def test_refund_entry_reduces_the_surplus_first_and_leaves_the_requested_refund_partly_open(shop):
     order = shop.order(4_000)
     shop.settle(line("payment", order, 4_350))
     request(shop, order, 1_000)
@@ -112,7 +112,7 @@ def test_surplus_disappears_and_returns_when_the_payout_is_reversed_and_repaid(s
         assert reported_surplus(shop, order) == surplus
 
 
-def test_a_repeated_report_notifies_once(shop):
+def test_repeated_settlement_report_emits_the_surplus_event_once(shop):
     order = shop.order(4_000)
     settlement_id = fresh("po")
     [part] = parts_of(shop.provider, settlement_id, [line("payment", order, 4_350)], currency=shop.currency)
@@ -125,7 +125,10 @@ def test_a_repeated_report_notifies_once(shop):
 
 @pytest.mark.parametrize("kind", ["refund", "capture_reversal"])
 def test_surplus_booked_together_with_its_refund_is_reported_as_zero(shop, kind):
-    """In a replay, the shop may have been notified of the 3.50 before the restore."""
+    """
+    The overpayment of 3.50 and its refund are booked together, as in a replay. The shop may have
+    been notified of the surplus before the restore, so it must learn that none is left.
+    """
     order = shop.order_data(4_000)
     shop.settle(line("payment", order, 4_350))
     shop.settle(line(kind, order, -350))

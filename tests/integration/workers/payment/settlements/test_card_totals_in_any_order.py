@@ -148,7 +148,7 @@ def play(shop, runs):
     [("EUR", ONE, 0, 12), ("USD", THREE, 0, 9), ("GBP", THREE, 750, 3)],
     ids=["one seller", "three sellers", "with commission"],
 )
-def test_sellers_bear_the_larger_of_declared_refunds_and_provider_deductions(
+def test_sellers_bear_the_larger_of_shop_requested_refunds_and_provider_deductions(
     harness, currency, splits, fee_bps, per_story
 ):
     shop = CardShop(harness, currency=currency, fee_bps=fee_bps, refund_days=30)

@@ -183,7 +183,7 @@ def cart(harness):
     return Cart(harness)
 
 
-def test_loss_assignment_with_the_disputes_id_replaces_the_dispute(cart):
+def test_loss_assignment_under_a_disputes_id_overrides_which_seller_bears_the_chargeback(cart):
     cart.open("a")
     cart.report(chargeback=6_000)
     assert cart.kept() == (0, 4_000)
@@ -208,7 +208,7 @@ def test_won_dispute_charges_its_seller_only_the_chargeback_awaiting_reversal(ca
     assert cart.kept() == (4_200, 2_800)
 
 
-def test_won_disputes_seller_bears_a_chargeback_that_awaited_its_bank_entry(cart):
+def test_won_disputes_seller_bears_a_chargeback_reported_before_the_win_but_debited_after_it(cart):
     cart.open("a")
     settlement_id = cart.shop.report(line("chargeback", cart.order, -6_000))
     cart.resolve()
@@ -216,7 +216,7 @@ def test_won_disputes_seller_bears_a_chargeback_that_awaited_its_bank_entry(cart
     assert cart.kept() == (0, 4_000)
 
 
-def test_closed_inquirys_seller_bears_nothing_of_another_disputes_chargeback(cart):
+def test_closing_one_sellers_dispute_leaves_the_chargeback_with_the_other_disputed_seller(cart):
     cart.open("a")
     cart.open("b", id_="other")
     cart.report(chargeback=4_000)
@@ -224,7 +224,7 @@ def test_closed_inquirys_seller_bears_nothing_of_another_disputes_chargeback(car
     assert cart.kept() == (6_000, 0)
 
 
-def test_disputed_sellers_bear_their_whole_remainder_before_the_shop(harness):
+def test_chargeback_uses_up_the_disputed_sellers_holds_and_leaves_the_other_seller_untouched(harness):
     cart = Cart(harness, SPLITS | {"c": 5_000})
     cart.refund(3_000)
     cart.open("b", "a")
@@ -233,7 +233,9 @@ def test_disputed_sellers_bear_their_whole_remainder_before_the_shop(harness):
 
 
 @pytest.mark.parametrize(("refunded", "lost"), [(3_000, 6_000), (6_000, 3_000)])
-def test_resolution_beyond_the_sellers_remainder_waits_for_a_deposit(cart, refunded, lost):
+def test_dispute_loss_beyond_the_sellers_hold_falls_on_another_seller_until_the_shop_deposits(
+    cart, refunded, lost
+):
     cart.refund(refunded)
     cart.open()
     cart.report(chargeback=lost)
@@ -246,7 +248,7 @@ def test_resolution_beyond_the_sellers_remainder_waits_for_a_deposit(cart, refun
     assert "fees" not in cart.shop.balances()
 
 
-def test_a_resolution_takes_nothing_from_a_released_seller(cart):
+def test_dispute_resolution_charging_an_undisputed_released_seller_is_rejected(cart):
     cart.open("a")
     cart.shop.release(cart.order)
     assert cart.resolve(b=4_000) == "unknown_seller"
@@ -254,7 +256,9 @@ def test_a_resolution_takes_nothing_from_a_released_seller(cart):
 
 
 @pytest.mark.parametrize("is_replayed", [False, True])
-def test_dispute_from_before_the_upgrade_keeps_its_division_until_assigned(cart, is_replayed):
+def test_dispute_from_before_the_upgrade_charges_other_sellers_too_until_its_loss_is_assigned(
+    cart, is_replayed
+):
     harness = cart.harness
     cart.shop.deposit(10_000)
     cart.refund(3_000)

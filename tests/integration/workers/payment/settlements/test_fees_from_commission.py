@@ -64,7 +64,9 @@ def lose_a_withdrawn_sale(shop):
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("is_netted", [False, True], ids=["debited", "netted"])
 @pytest.mark.parametrize("is_due_first", [False, True], ids=["paid first", "due first"])
-def test_forty_orders_pay_their_own_fees_after_a_loss(shop, is_netted, is_due_first):
+def test_orders_pay_their_provider_fees_from_commission_although_the_shop_has_a_shortfall(
+    shop, is_netted, is_due_first
+):
     chargeback = lose_a_withdrawn_sale(shop)
     orders = [shop.order(5_000) for _ in range(40)]
     lines = [line("payment", order, fee=100) for order in orders]
@@ -102,7 +104,7 @@ def test_provider_fee_is_covered_only_by_the_orders_own_commission(shop, fee, se
 
 
 @pytest.mark.parametrize("unknown", [[-3_000], [6_000, -3_000]], ids=str)
-def test_order_is_not_funded_with_withheld_or_unidentified_money(shop, unknown):
+def test_due_order_stays_unfunded_while_an_unidentified_deduction_is_not_covered(shop, unknown):
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in unknown))
     before = shop.surplus()
@@ -142,7 +144,7 @@ def test_released_holds_commission_pays_the_fee_while_the_other_stays_frozen(sho
 
 
 @pytest.mark.parametrize(("kept", "seller_gets"), [([], 4_500), ([-3_000], None)], ids=["paid", "short"])
-def test_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, seller_gets):
+def test_replay_waits_for_a_due_hold_only_until_its_release_succeeds_or_is_blocked(shop, kept, seller_gets):
     harness = shop.harness
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in kept))

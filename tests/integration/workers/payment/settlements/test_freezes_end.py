@@ -168,7 +168,7 @@ HISTORIES = {
 
 @pytest.mark.parametrize("is_every_order", [False, pytest.param(True, marks=pytest.mark.release)])
 @pytest.mark.parametrize(("first", "then", "kept", "paid"), HISTORIES.values(), ids=HISTORIES)
-def test_no_freeze_remains_and_each_seller_bears_their_own_loss(
+def test_every_freeze_ends_and_each_seller_bears_only_their_own_dispute_losses(
     new_cart, first, then, kept, paid, *, is_every_order
 ):
     for steps in permutations(then) if is_every_order else [then]:
@@ -216,7 +216,9 @@ DOUBTS = {
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(("doubt", "end", "meanwhile", "paid"), DOUBTS.values(), ids=DOUBTS)
-def test_freeze_remains_while_the_attribution_is_ambiguous(new_cart, doubt, end, meanwhile, paid):
+def test_hold_stays_frozen_while_it_is_unclear_whether_its_chargeback_has_been_booked(
+    new_cart, doubt, end, meanwhile, paid
+):
     cart = new_cart()
     cart.play(doubt)
     assert cart.release() == meanwhile
@@ -226,8 +228,11 @@ def test_freeze_remains_while_the_attribution_is_ambiguous(new_cart, doubt, end,
     assert cart.freezes == []
 
 
-def test_assignment_corrects_a_division_made_before_the_first_notice(new_cart):
-    """A documented limit: the notice arrives after both the chargeback and the complaint's rejection."""
+def test_loss_assignment_corrects_a_chargeback_charged_to_the_wrong_seller_before_its_notice(new_cart):
+    """
+    This is a documented limitation. The dispute notice arrives only after the chargeback is booked
+    and a separate complaint is rejected, so seller A is charged instead of seller B.
+    """
     cart = new_cart()
     cart.play([COMPLAINT, chargeback(4_000), REJECTION, lost(4_000, B)])
     assert of(cart.shop, "a") == {"held": 2_000}
@@ -236,8 +241,11 @@ def test_assignment_corrects_a_division_made_before_the_first_notice(new_cart):
     assert cart.release() == [5_400, 0]
 
 
-def test_assignment_corrects_a_refund_misattributed_after_a_charged_back_refund(new_cart):
-    """The manual gives this limit and its remedy."""
+def test_loss_assignment_corrects_a_refund_charged_to_the_wrong_seller_after_a_chargeback(new_cart):
+    """
+    Seller A's requested refund is charged back instead of paid, so seller B's later refund is
+    charged to A. The manual describes this limitation and its remedy.
+    """
     cart = new_cart()
     cart.play([("request", {"a": 3_000}), lost(3_000, {"a": 3_000}), chargeback(3_000)])
     cart.play([("notify", "re", "refund refunded", 2_000, {"b": 2_000}), ("report", "refund", -2_000)])
@@ -272,8 +280,11 @@ def test_changelog_query_finds_a_chargeback_misattributed_to_a_complaint(new_car
     assert listed() == []
 
 
-def test_repeated_notice_ends_a_freeze_left_by_release_0_10_1(new_cart):
-    """The changelog gives this remedy."""
+def test_resending_a_dispute_notice_ends_a_freeze_left_by_version_0_10_1(new_cart):
+    """
+    Version 0.10.1 could leave a hold frozen after a partly reversed chargeback. The changelog tells
+    shops to send the notice again.
+    """
     cart = new_cart()
     with patch("workers.escrow.notices.decisions.find_fully_charged_sellers", lambda *_: set()):
         cart.play([chargeback(6_000), reversal(2_000), lost(6_000, A)])

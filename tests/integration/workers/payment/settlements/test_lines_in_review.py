@@ -40,7 +40,7 @@ def earlier_refund(amount, fee=0):
     return line("refund", gross=-amount, fee=fee, reference="sold-before")
 
 
-def test_the_platform_balance_covers_a_deduction_in_review(shop):
+def test_deduction_in_manual_review_blocks_no_funding_if_the_platform_balance_covers_it(shop):
     orders = [shop.order(200) for _ in range(5)]
     stray = earlier_refund(700, fee=50)
     resolve = settle(shop, stray, *(line("payment", order, fee=10) for order in orders))
@@ -65,7 +65,7 @@ def test_assigning_a_deduction_to_its_order_frees_the_platform_balance(shop):
 
 
 @pytest.mark.parametrize("deducted", [950, 951, 1_250, 1_251, 2_300])
-def test_orders_are_funded_only_as_far_as_the_shops_cash_covers(shop, deducted):
+def test_unidentified_deduction_limits_funding_to_the_orders_that_the_shops_cash_still_covers(shop, deducted):
     CardShop(shop.harness, currency=shop.currency).deposit(50_000)
     orders = [shop.order(300) for _ in range(5)]
     settle(shop, earlier_refund(deducted), *(line("payment", order, fee=10) for order in orders))
@@ -74,7 +74,7 @@ def test_orders_are_funded_only_as_far_as_the_shops_cash_covers(shop, deducted):
     assert shop.surplus() == 0
 
 
-def test_a_late_order_is_funded_while_a_deduction_is_covered(shop):
+def test_order_arriving_after_its_settlement_is_funded_despite_a_covered_deduction_in_review(shop):
     late = shop.order_data()
     settle(shop, earlier_refund(700), line("payment", late))
     assert shop.balances()["suspense"] == 10_000
@@ -115,7 +115,7 @@ def test_shop_and_operators_see_why_a_card_order_waits(shop, payment, others, wh
     assert own.why == (why if why.startswith("provider") else "suspense")
 
 
-def test_one_command_assigns_all_orderless_lines_to_the_shop(shop):
+def test_one_command_assigns_a_settlements_entries_without_an_order_to_the_shop(shop):
     paid = shop.order()
     short = shop.order()
     elsewhere = earlier_refund(1)
@@ -159,7 +159,9 @@ def test_options_that_contradict_each_other_are_refused(options):
         ("other", 10_000, False, "add --kind with one of payment, chargeback_reversal, refund_reversal"),
     ],
 )
-def test_assigning_a_line_that_does_not_match_the_order_is_refused(shop, kind, gross, is_paid, reason):
+def test_assigning_a_report_entry_that_does_not_match_the_order_is_refused(
+    shop, kind, gross, is_paid, reason
+):
     order = shop.order()
     stray = line(kind, gross=gross, reference="typo")
     resolve = settle(shop, stray, *([line("payment", order)] if is_paid else []))
@@ -183,7 +185,7 @@ def test_part_payments_with_wrong_references_are_assigned_one_by_one(shop):
     assert shop.surplus() == 0
 
 
-def test_line_of_kind_other_can_be_assigned_as_any_kind(shop):
+def test_report_entry_of_kind_other_can_be_assigned_to_an_order_as_any_kind(shop):
     order = shop.order()
     amounts = {"payment": 10_000, "chargeback": 700, "chargeback_reversal": 700, "refund": 300}
     amounts |= {"refund_reversal": 300, "capture_reversal": 10_000}
@@ -197,7 +199,7 @@ def test_line_of_kind_other_can_be_assigned_as_any_kind(shop):
         assert shop.surplus() == 0, kind
 
 
-def test_converted_payment_funds_the_order_resent_in_the_payouts_currency(shop):
+def test_currency_converted_payment_can_fund_an_order_resent_in_the_settlement_currency(shop):
     foreign = shop.order(currency="CNY")
     converted = line("other", foreign, 1_300, fee=40)
     resolve = settle(shop, converted)
@@ -235,7 +237,7 @@ def test_failed_payout_returned_in_the_next_report_funds_its_orders(shop):
         assert connection.scalars(text(query)).all() == [f"settlement {shop.provider}/{failed}"]
 
 
-def test_instant_payout_booked_as_a_deposit_covers_its_deduction_line(new_shop):
+def test_providers_instant_payout_booked_as_a_deposit_offsets_its_deduction_in_the_report(new_shop):
     payer = "GB33BUKB20201555555555"
     shop = new_shop(payer=payer)
     order = shop.order()
@@ -261,7 +263,7 @@ def test_a_credit_that_may_pay_a_settlement_is_never_a_deposit(new_shop):
         shop.command(BookDeposit(bank="sim", line=credit, shop=shop.id, from_provider=True))
 
 
-def test_audit_accepts_a_changed_line_kind_only_from_operators(shop):
+def test_audit_reports_a_changed_report_entry_kind_unless_operators_changed_it(shop):
     order = shop.order()
     decided = line("other", order)
     forged = line("other", gross=5)

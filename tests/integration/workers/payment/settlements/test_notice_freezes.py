@@ -75,7 +75,7 @@ def booking_assigned_cases_whole():
     return patch("workers.payment.settlements.order_decisions.deduct_assignments", lambda cases, _: cases)
 
 
-def test_a_lost_dispute_stays_frozen_until_its_line_is_booked(shop, order):
+def test_hold_of_a_lost_dispute_stays_frozen_until_the_chargeback_entry_is_booked(shop, order):
     shop.notify(order, "x", "dispute open", 2_000, shares={"a": 2_000})
     assert (answer(shop)["order_id"], answer(shop).get("warning")) == (order["order_id"], None)
     shop.release(order)
@@ -96,7 +96,7 @@ def test_a_lost_dispute_stays_frozen_until_its_line_is_booked(shop, order):
     ]
 
 
-def test_freeze_follows_the_latest_notices_sellers_and_outcome(shop, order):
+def test_holds_are_frozen_and_unfrozen_as_later_notices_change_a_disputes_sellers_and_outcome(shop, order):
     seen = []
     for state, shares, minute in [
         ("inquiry open", None, 0),
@@ -123,7 +123,7 @@ def test_freeze_follows_the_latest_notices_sellers_and_outcome(shop, order):
     assert sorted(changes.values()) == ["opened", "resolved", "resolved", "resolved"]
 
 
-def test_other_sellers_bear_nothing_while_a_line_or_reversal_is_outstanding(shop, order):
+def test_other_sellers_are_not_charged_while_a_disputes_chargeback_or_reversal_is_outstanding(shop, order):
     shop.release(order)
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.notify(order, "r", "refund refunded", 1_000, shares={"b": 1_000})
@@ -157,7 +157,7 @@ def test_the_overdue_scan_ends_a_freeze_whose_command_was_lost(shop, order, monk
 
 
 @pytest.mark.parametrize(("days", "sellers"), [(29, "a"), (31, "")])
-def test_a_notice_waits_thirty_days_for_its_order(shop, days, sellers):
+def test_notice_that_precedes_its_order_freezes_it_only_if_it_arrives_within_thirty_days(shop, days, sellers):
     order = shop.order_data(splits=A | B)
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     assert "order_id" not in answer(shop)
@@ -199,7 +199,7 @@ def test_freeze_begun_during_a_suspension_is_ended_by_a_later_notice(shop, order
 
 
 @pytest.mark.parametrize("is_refund_first", [False, True])
-def test_cancelled_refund_returns_its_money_to_a_disputed_hold_frozen(shop, order, is_refund_first):
+def test_money_from_a_cancelled_refund_stays_frozen_if_the_hold_is_disputed(shop, order, is_refund_first):
     refund_id = request(shop, order, A) if is_refund_first else None
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.command(CancelRefund(shop=shop.id, refund=refund_id or request(shop, order, A), why="never paid"))
@@ -208,7 +208,7 @@ def test_cancelled_refund_returns_its_money_to_a_disputed_hold_frozen(shop, orde
     assert of(shop, "a") == {"held": 6_000}
 
 
-def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):
+def test_dispute_notice_freezes_no_hold_until_the_upgrade_is_finalized(shop, order):
     early = shop.order_data(splits={"c": 10_000})
     with unfinalized(shop.harness.engine, "0147"):
         shop.notify(early, "y", "dispute open", 6_000)
@@ -221,7 +221,7 @@ def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):
     assert frozen(shop) == "ac"
 
 
-def test_case_opened_as_a_dispute_ends_with_its_resolution(shop, order):
+def test_notice_does_not_change_a_dispute_that_the_shop_opened_and_later_resolves(shop, order):
     send(
         shop, "dispute.opened", dispute_id="x-1", order_id=order["order_id"], reason="card", seller_ids=["a"]
     )
@@ -234,7 +234,7 @@ def test_case_opened_as_a_dispute_ends_with_its_resolution(shop, order):
     assert has(shop) == [2_000, 4_000]
 
 
-def test_resolved_freeze_returns_only_with_a_new_notice_of_its_case(shop, order):
+def test_freeze_lifted_by_the_shop_is_reimposed_only_by_a_newer_notice_of_that_dispute(shop, order):
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     send(shop, "dispute.resolved", dispute_id=emitted(shop, "hold.frozen")[0]["dispute_id"], refunds=[])
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
@@ -255,7 +255,7 @@ def test_notice_cannot_override_an_operators_loss_assignment(shop, order):
     assert "stands until you send `loss.withdrawn`" in answer(shop)["warning"]
 
 
-def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
+def test_loss_assignment_freezes_only_the_assigned_seller_until_the_chargeback_is_booked(shop, order):
     shop.notify(order, "x", "dispute open", 4_000, shares={"a": 4_000})
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
     shop.harness.run()
@@ -270,7 +270,7 @@ def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
     assert has(shop) == [5_400, 0]
 
 
-def test_assigned_dispute_absorbs_no_refund_line_even_with_a_resolution(shop, order):
+def test_refund_entry_is_charged_to_its_own_seller_despite_assigned_and_resolved_disputes(shop, order):
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
     shop.notify(order, "r", "refund refunded", 1_000, shares={"a": 1_000})
@@ -281,7 +281,7 @@ def test_assigned_dispute_absorbs_no_refund_line_even_with_a_resolution(shop, or
     assert has(shop) == [3_000, 3_000]
 
 
-def test_assigned_dispute_absorbs_a_chargeback_but_not_an_unannounced_refund(shop, order):
+def test_assigned_chargeback_falls_on_its_seller_while_a_refund_without_a_notice_is_shared(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute lost", 2_000, shares={"b": 2_000})
@@ -291,10 +291,13 @@ def test_assigned_dispute_absorbs_a_chargeback_but_not_an_unannounced_refund(sho
 
 
 @pytest.mark.parametrize(("is_notice_first", "left"), [(True, [3_200, 800]), (False, [4_000, 0])])
-def test_sellers_share_an_assigned_disputes_remainder_if_its_notice_came_first(
+def test_unassigned_part_of_a_dispute_is_shared_only_if_its_notice_preceded_the_assignment(
     shop, order, is_notice_first, left
 ):
-    """A later notice is ignored, so the remainder exceeds all cases and falls on the disputed seller."""
+    """
+    A notice that arrives after the assignment is ignored. The unassigned 10.00 then belongs to no
+    known dispute, and is charged to seller B, who is named in another dispute.
+    """
     if is_notice_first:
         shop.notify(order, "x", "dispute open", 3_000)
     shop.assign(order, "x", {"a": 2_000})
@@ -306,8 +309,12 @@ def test_sellers_share_an_assigned_disputes_remainder_if_its_notice_came_first(
     assert has(shop) == left
 
 
-def test_naming_a_refunds_seller_corrects_the_division_after_a_resolved_chargeback(shop, order):
-    """The manual gives this limit and its remedy."""
+def test_naming_the_seller_in_a_refund_notice_corrects_who_is_charged_after_a_resolved_dispute(shop, order):
+    """
+    The order also has a chargeback for a dispute that the shop resolved itself, so a refund notice
+    without shares is charged to the wrong seller. The manual describes this limitation and its
+    remedy.
+    """
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
     shop.notify(order, "x", "dispute lost", 1_000, shares={"b": 1_000})
@@ -319,8 +326,11 @@ def test_naming_a_refunds_seller_corrects_the_division_after_a_resolved_chargeba
     assert has(shop) == [2_000, 3_000]
 
 
-def test_failed_refund_is_misattributed_until_its_reversal_is_booked(shop, order):
-    """A documented limit: it happens when the order also has an assigned chargeback."""
+def test_failed_refund_is_partly_charged_to_the_wrong_seller_until_its_reversal_is_booked(shop, order):
+    """
+    This documented limitation applies when the order also has a chargeback that is assigned to
+    another seller.
+    """
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
     shop.settle(line("chargeback", order, -2_000), line("refund", order, -2_000))
@@ -329,7 +339,7 @@ def test_failed_refund_is_misattributed_until_its_reversal_is_booked(shop, order
     assert has(shop) == [4_000, 4_000]
 
 
-def test_foreign_currency_case_counts_with_its_assigned_amount(shop, order):
+def test_dispute_in_a_foreign_currency_charges_its_seller_the_assigned_amount(shop, order):
     shop.notify(order, "x", "dispute lost", 2_200, currency="USD")
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
@@ -338,7 +348,7 @@ def test_foreign_currency_case_counts_with_its_assigned_amount(shop, order):
     assert has(shop) == [4_000, 0]
 
 
-def test_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, order):
+def test_dispute_is_still_charged_by_its_notice_after_its_loss_assignment_is_withdrawn(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
@@ -347,8 +357,11 @@ def test_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, order)
     assert has(shop) == [4_000, 4_000]
 
 
-def test_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
-    """The changelog gives this remedy for an order that 0.10.0 has booked."""
+def test_later_notice_corrects_seller_shares_that_counted_an_assigned_dispute_twice(shop, order):
+    """
+    Version 0.10.0 counted an assigned dispute twice when it divided a loss between sellers. The
+    changelog recommends another notice to correct such an order.
+    """
     with booking_assigned_cases_whole():
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})
@@ -361,8 +374,11 @@ def test_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(sh
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_refund_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
-    """The changelog states this for an order that 0.10.0 has booked."""
+def test_later_refund_corrects_seller_shares_that_counted_an_assigned_dispute_twice(shop, order):
+    """
+    Version 0.10.0 counted an assigned dispute twice when it divided a loss between sellers. The
+    changelog says that a later refund also corrects such an order.
+    """
     with booking_assigned_cases_whole():
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})
@@ -375,8 +391,11 @@ def test_refund_corrects_a_division_that_counted_an_assigned_case_twice(shop, or
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_assignment_corrects_a_division_that_rebooking_an_old_order_worsened(shop, order):
-    """The changelog gives this example and its remedy for an order that 0.10.0 has booked."""
+def test_loss_assignment_corrects_seller_shares_miscalculated_when_an_old_order_was_rebooked(shop, order):
+    """
+    Version 0.10.0 booked this order correctly, but a later notice recalculates it and charges
+    seller B 5.00 of seller A's loss. The changelog gives this example and its remedy.
+    """
     with booking_assigned_cases_whole():
         request(shop, order, {"a": 1_000})
         shop.notify(order, "d", "dispute lost", 1_000)
@@ -392,7 +411,7 @@ def test_assignment_corrects_a_division_that_rebooking_an_old_order_worsened(sho
     assert frozen(shop) == ""
 
 
-def test_line_of_an_assigned_loss_ends_no_other_cases_freeze(shop, order):
+def test_report_entry_of_an_assigned_loss_does_not_end_another_refunds_freeze(shop, order):
     shop.assign(order, "old", B)
     shop.settle(line("refund", order, -4_000))
     shop.notify(order, "r", "refund refunded", 4_000, shares={"a": 4_000})
@@ -403,7 +422,7 @@ def test_line_of_an_assigned_loss_ends_no_other_cases_freeze(shop, order):
     assert has(shop) == [1_800, 0]
 
 
-def test_line_of_a_failed_refund_ends_no_disputes_freeze(shop, order):
+def test_report_entry_of_a_failed_refund_does_not_end_a_disputes_freeze(shop, order):
     shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
     shop.notify(order, "x", "dispute lost", 2_000, shares={"a": 2_000})
     shop.settle(line("refund", order, -2_000))
@@ -414,7 +433,7 @@ def test_line_of_a_failed_refund_ends_no_disputes_freeze(shop, order):
     assert has(shop) == [4_000, 2_000]
 
 
-def test_line_ends_only_the_freeze_of_the_sellers_who_bear_it(shop, order):
+def test_refund_entry_does_not_unfreeze_a_seller_who_is_not_charged_for_it(shop, order):
     shop.notify(order, "r1", "refund refunded", 4_000)
     shop.notify(order, "r2", "refund refunded", 4_000, shares=B, minute=1)
     shop.settle(line("refund", order, -4_000))
@@ -425,7 +444,7 @@ def test_line_ends_only_the_freeze_of_the_sellers_who_bear_it(shop, order):
     assert has(shop) == [1_800, 0]
 
 
-def test_refund_notice_freezes_once_the_matching_request_is_cancelled(shop, order):
+def test_refund_notice_freezes_the_holds_when_the_matching_refund_request_is_cancelled(shop, order):
     refund_id = request(shop, order, {"a": 3_000})
     shop.notify(order, "r", "refund refunded", 3_000)
     shop.command(CancelRefund(shop=shop.id, refund=refund_id, why="declared in error"))
@@ -435,7 +454,7 @@ def test_refund_notice_freezes_once_the_matching_request_is_cancelled(shop, orde
     assert has(shop) == [6_000, 4_000]
 
 
-def test_shares_on_an_already_requested_refund_get_a_warning_and_remedy(shop, order):
+def test_notice_with_shares_for_an_already_requested_refund_gets_a_warning_naming_the_remedy(shop, order):
     request(shop, order, {"b": 2_000})
     shop.notify(order, "own", "refund refunded", 2_000, shares={"b": 2_000})
     assert "send `loss.withdrawn`" in answer(shop)["warning"]
@@ -447,7 +466,7 @@ def test_shares_on_an_already_requested_refund_get_a_warning_and_remedy(shop, or
     assert has(shop) == [4_000, 2_000]
 
 
-def test_notice_whose_shares_a_later_one_replaced_gets_a_warning(shop, order):
+def test_outdated_notice_gets_a_warning_that_a_later_notice_has_replaced_its_shares(shop, order):
     shop.notify(order, "x", "dispute lost", 5_000, shares={"a": 4_000, "b": 1_000}, minute=1)
     shop.notify(order, "x", "dispute open", 2_500, shares={"a": 2_000, "b": 500})
     assert "warning" not in answer(shop)
@@ -473,7 +492,7 @@ def test_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, ord
     assert of(shop, "b") == {"available": 3_600}
 
 
-def test_declared_refund_charged_back_instead_absorbs_no_other_sellers_line(shop, order):
+def test_refund_entry_is_charged_to_its_own_seller_when_anothers_refund_was_charged_back(shop, order):
     request(shop, order, {"a": 2_000})
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.notify(order, "r", "refund refunded", 4_000, shares=B)
@@ -483,8 +502,11 @@ def test_declared_refund_charged_back_instead_absorbs_no_other_sellers_line(shop
     assert frozen(shop) == "a"
 
 
-def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, order):
-    """The changelog gives this remedy."""
+def test_later_notice_corrects_a_refund_entry_wrongly_counted_against_an_assigned_dispute(shop, order):
+    """
+    An older version could count a refund entry against an assigned dispute, which the audit now
+    reports. The changelog recommends another notice to correct such an order.
+    """
     with (
         booking_assigned_cases_whole(),
         patch("ledger.card_totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)),
@@ -500,7 +522,7 @@ def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, o
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_operators_can_withdraw_a_false_case(shop, order):
+def test_withdrawing_a_false_dispute_notice_moves_the_chargeback_to_the_right_seller(shop, order):
     shop.notify(order, "false", "dispute lost", 4_000, shares=B)
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
     shop.settle(line("chargeback", order, -4_000))

@@ -291,7 +291,7 @@ def play(shop, runs):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("histories", [2, pytest.param(20, marks=pytest.mark.release)])
-def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histories):
+def test_sellers_final_balances_do_not_depend_on_the_order_of_notices(new_shop, histories):
     shop = new_shop(fee_bps=1_000, refund_days=30)
     deposit = 100_000_000
     shop.deposit(deposit)

@@ -29,7 +29,7 @@ def listed(shop, field):
         return [getattr(row, field) for row in find_settlements(connection, shop.id, limit=9)]
 
 
-def test_credit_is_only_suggested_until_its_statement_text_is_registered(new_shop):
+def test_provider_credit_is_matched_automatically_only_once_its_statement_text_is_registered(new_shop):
     shop = new_shop()
     order = reported(shop)
     credit = shop.entry(5_000, text="ACH Stripe,  Transfer ST-X7")
@@ -70,7 +70,7 @@ def test_statement_text_does_not_match_an_ambiguous_credit(new_shop, doubt):
     assert shop.credited(order) == [0]
 
 
-def test_text_shared_by_two_shops_matches_on_the_shops_own_account(new_shop):
+def test_statement_text_shared_by_two_shops_matches_the_shop_whose_account_was_credited(new_shop):
     shop = new_shop(account=(account := fresh("account")))
     other = new_shop(currency=shop.currency)
     text = register(other, register(shop))
@@ -81,7 +81,7 @@ def test_text_shared_by_two_shops_matches_on_the_shops_own_account(new_shop):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", sorted({"".join(sequence) for sequence in permutations("rrcc")}))
-def test_equal_payouts_match_whenever_reports_and_credits_are_equally_many(new_shop, steps):
+def test_two_equal_provider_payouts_are_matched_once_both_reports_and_both_credits_arrive(new_shop, steps):
     shop = new_shop()
     orders = []
     text = register(shop)
@@ -110,7 +110,7 @@ def test_equal_payouts_wait_while_another_shops_payout_also_matches(new_shop):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", ["frc", "rfc", "rcf", "crf"])
-def test_failed_payout_matches_no_credit_and_is_paid_from_its_repeat(new_shop, steps):
+def test_operators_fund_a_failed_provider_payouts_order_from_the_repeated_payout(new_shop, steps):
     shop = new_shop()
     text = register(shop)
     order = shop.order(5_000)
@@ -146,7 +146,9 @@ def repeat_after_its_credit(shop, *more, **changes):
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("which", [{"all": True}, {"line": "back"}], ids=str)
 @pytest.mark.parametrize(("deposit", "deducted"), [(200, 0), (1_000, 700), (20_000, 0)])
-def test_repeated_payout_whose_credit_came_first_costs_the_shop_nothing(new_shop, deposit, deducted, which):
+def test_repeated_provider_payout_credited_before_its_report_costs_the_shop_nothing(
+    new_shop, deposit, deducted, which
+):
     shop = new_shop()
     shop.deposit(deposit)
     if deducted:
@@ -163,7 +165,7 @@ def test_repeated_payout_whose_credit_came_first_costs_the_shop_nothing(new_shop
     assert (before["bank_cash"], listed(shop, "state")[0]) == (deducted - deposit - 9_800, "booked")
 
 
-def test_repeated_payout_is_offset_once_and_matches_no_later_credit(shop):
+def test_failed_provider_payout_is_offset_by_its_repeat_once_and_takes_no_later_credit(shop):
     other = shop.order(500)
     _, pay = repeat_after_its_credit(shop, line("payment", other), line("fee", gross=-500))
     with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="--finalize"):
@@ -177,7 +179,7 @@ def test_repeated_payout_is_offset_once_and_matches_no_later_credit(shop):
 
 
 @pytest.mark.parametrize("doubt", ["names an order", "repeats nothing", "is not the whole sum"])
-def test_settlement_that_is_not_an_exact_repeat_needs_a_deposit(shop, doubt):
+def test_failed_provider_payout_needs_a_deposit_unless_another_settlement_repeats_it_exactly(shop, doubt):
     more, changes = {
         "names an order": ((), {"reference": shop.order()["provider_reference"]}),
         "repeats nothing": ((), {"gross": 9_700, "net": 9_700}),

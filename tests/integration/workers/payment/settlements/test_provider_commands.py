@@ -96,7 +96,7 @@ def test_unreported_card_refund_is_overdue_until_two_operators_settle_it(cli, ha
     assert (overdue()["refunds"], shop.balances()["fees"]) == (0, 100)
 
 
-def test_settlements_that_offset_each_other_are_matched_without_an_entry(cli, harness):
+def test_settlements_that_offset_each_other_are_matched_without_a_bank_statement_entry(cli, harness):
     shop = CardShop(harness)
     shop.deposit(100)
     negative = shop.report(line("fee", gross=-100))

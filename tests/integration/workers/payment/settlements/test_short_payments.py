@@ -21,7 +21,7 @@ from tests.workflow_support.harness import unfinalized
 from workers.query.receipts.settlements import find_open_lines
 
 
-def test_a_later_capture_reserves_the_refund_again_without_failing_it(shop):
+def test_further_capture_reopens_a_netted_refund_without_emitting_refund_failed(shop):
     order = shop.order(splits={"s-1": 6_000, "s-2": 4_000})
     request(shop, order, {"s-2": 4_000})
     shop.settle(line("payment", order, 5_999))
@@ -47,7 +47,7 @@ def test_refunds_alone_do_not_pay_an_order(shop):
     assert emitted(shop, "refund.settled") == []
 
 
-def test_overdue_scan_funds_a_short_order_completed_by_an_earlier_refund(shop):
+def test_overdue_scan_funds_an_underpaid_order_whose_shortage_equals_an_earlier_refund(shop):
     order = shop.order()
     shop.settle(line("payment", order))
     shop.settle(line("capture_reversal", order, -4_000))
@@ -61,7 +61,7 @@ def test_overdue_scan_funds_a_short_order_completed_by_an_earlier_refund(shop):
     assert shop.surplus() == 0
 
 
-def test_released_short_order_awaiting_its_fee_is_not_counted_twice(new_shop):
+def test_released_underpaid_order_causes_a_shortfall_of_only_its_uncovered_provider_fee(new_shop):
     shop = new_shop(funding="announced")
     order = shop.order()
     request(shop, order, 4_000)
@@ -87,7 +87,7 @@ def test_duplicate_charge_and_its_refund_cancel_out(new_shop, sequence):
     assert read(shop, find_open_lines) == []
 
 
-def test_lines_that_cancelled_out_apply_to_an_order_that_arrives_later(shop):
+def test_payment_and_full_refund_reported_before_their_order_leave_its_hold_empty(shop):
     order = shop.order_data()
     shop.settle(line("payment", order), line("refund", order, -10_000))
     shop.harness.send_orders(order_paid(shop.id, order))
@@ -98,7 +98,7 @@ def test_lines_that_cancelled_out_apply_to_an_order_that_arrives_later(shop):
     assert shop.surplus() == 0
 
 
-def test_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
+def test_refund_without_an_order_is_charged_to_the_shop_while_its_payments_credit_is_reversed(shop):
     second = shop.order_data(700)
     settlement_id = "po_twice"
     shop.report(line("payment", second), settlement_id=settlement_id)

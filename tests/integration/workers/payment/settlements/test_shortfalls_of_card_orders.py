@@ -22,7 +22,7 @@ from workers.relay.days import Days
         ("CHF", 5_001, 5, -1),
     ],
 )
-def test_days_statement_pauses_payouts_if_the_shop_cannot_cover_the_debt(  # noqa: PLR0917
+def test_days_statement_pauses_payouts_if_a_chargeback_leaves_a_safeguarding_shortfall(  # noqa: PLR0917
     clock, database_url, currency, withdrawn, others, difference
 ):
     with database_engine(database_url) as engine, closing(Harness(engine)) as harness:

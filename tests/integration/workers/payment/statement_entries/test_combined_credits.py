@@ -50,7 +50,7 @@ def test_several_credits_confirm_one_order_once(order_with: OrderWith) -> None:
     assert {(data["amount"], data.get("credited")) for data in of_order} == {(10_000, None)}
 
 
-def test_combined_credits_leave_a_surplus_in_suspense_and_shortages_to_the_shop(
+def test_credits_that_total_more_or_less_than_the_order_are_combined_unless_one_is_unneeded(
     order_with: OrderWith,
 ) -> None:
     order = order_with()
@@ -83,7 +83,9 @@ def test_refund_returns_the_newest_credits_first_up_to_their_amounts(
     assert types(emitted).count("refund.settled") == 2
 
 
-def test_refund_fails_if_one_part_fails_and_retry_sends_only_that(order_with: OrderWith) -> None:
+def test_refund_fails_if_one_of_its_transfers_fails_and_the_retry_sends_only_one_transfer(
+    order_with: OrderWith,
+) -> None:
     order = order_with(SETTLED, REJECTED, PENDING, SETTLED, find=SETTLED)
     order.gets(6_000, 3_000, 1_000)
     assert order.combine().exit_code == 0

@@ -33,7 +33,10 @@ def a_prefix() -> str:
 
 
 def test_order_with_another_shops_reference_is_rejected(harness: Harness) -> None:
-    """Shop B announces an order with the reference that A's buyer will pay; A's own order comes last."""
+    """
+    Shop B tries to capture a payment meant for shop A by sending an order with A's reference before
+    A does.
+    """
     prefix = a_prefix()
     a = harness.a_shop(prefix=prefix)
     b = harness.a_shop()
@@ -47,7 +50,9 @@ def test_order_with_another_shops_reference_is_rejected(harness: Harness) -> Non
     assert funded(harness, a, order)
 
 
-def test_a_credit_in_suspense_waits_for_its_own_shop(harness: Harness) -> None:
+def test_credit_with_a_shops_prefix_stays_in_suspense_rather_than_fund_another_shops_order(
+    harness: Harness,
+) -> None:
     prefix = a_prefix()
     b = harness.a_shop()
     order = order_data(bank_reference=f"{prefix}7")
@@ -169,7 +174,7 @@ def test_orders_without_the_prefix_are_accepted_during_the_grace_period(harness:
     assert funded(harness, shop, order)
 
 
-def test_unattributed_credit_does_not_fund_a_shop_that_has_an_account(harness: Harness) -> None:
+def test_credit_naming_no_collection_account_does_not_fund_a_shop_that_has_one(harness: Harness) -> None:
     shop = harness.a_shop(account=fresh("ACC"))
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -191,7 +196,10 @@ def test_retired_prefix_stays_reserved_for_its_shop(harness: Harness) -> None:
 
 
 def test_overdue_scan_attributes_a_credit_whose_shop_became_known_later(harness: Harness) -> None:
-    """Two shops without prefixes await one reference; one then gets the prefix, and with it the credit."""
+    """
+    Two shops without a reference prefix have orders with the same bank reference, so the credit is
+    ambiguous. It is attributed once one shop registers the matching prefix.
+    """
     a = harness.a_shop()
     b = harness.a_shop()
     prefix = a_prefix()
@@ -288,7 +296,7 @@ def stored_details(harness: Harness, line: str) -> Any:
 
 
 @pytest.mark.parametrize("same_event", [True, False], ids=["by the same event", "by another event"])
-def test_missing_details_are_filled_in_and_the_credit_is_rematched(
+def test_credit_resent_with_its_missing_details_is_updated_and_then_funds_its_order(
     harness: Harness,
     same_event: bool,  # noqa: FBT001
 ) -> None:
@@ -310,7 +318,7 @@ def test_missing_details_are_filled_in_and_the_credit_is_rematched(
     assert str(row.value_date) == "2026-11-23"
 
 
-def test_published_entries_are_never_changed_or_booked_again(harness: Harness) -> None:
+def test_resent_statement_entry_overwrites_no_stored_detail_and_is_not_booked_again(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))

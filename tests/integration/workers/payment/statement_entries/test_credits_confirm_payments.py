@@ -61,7 +61,7 @@ def test_order_arriving_after_its_credit_is_held_as_funded(harness: Harness) -> 
     assert emitted["order.held"].data["funded"] is True
 
 
-def test_the_same_statement_line_again_has_no_further_effect(harness: Harness) -> None:
+def test_repeated_statement_entry_is_booked_once(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     credit = credit_data(order)
@@ -103,7 +103,10 @@ def test_a_credit_of_another_amount_or_currency_confirms_nothing(harness: Harnes
 
 
 def test_a_credit_that_two_shops_wait_for_stays_in_suspense(harness: Harness) -> None:
-    """A reference is unique within a shop only; a guess could release what another shop's buyer paid."""
+    """
+    A bank reference is unique only within a shop. Guessing the shop could fund an order with money
+    that another shop's buyer paid.
+    """
     shops = [harness.a_shop(), harness.a_shop()]
     order = order_data()
     harness.send_orders(*[order_paid(shop, order) for shop in shops])
@@ -119,8 +122,8 @@ def test_a_credit_that_two_shops_wait_for_stays_in_suspense(harness: Harness) ->
     assert len({row.credit_id for row in ids} - set(swept)) == 2
 
 
-def test_known_statement_line_with_other_content_is_quarantined(harness: Harness) -> None:
-    """A bank gets no replies, so the conflict would otherwise go unnoticed."""
+def test_known_statement_entry_with_different_content_is_quarantined(harness: Harness) -> None:
+    """Holdfast sends no replies to a bank, so without the quarantine nobody would notice the conflict."""
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -154,7 +157,10 @@ def test_credit_for_a_rejected_order_stays_in_suspense(harness: Harness) -> None
 
 
 def test_concurrently_committed_order_and_credit_are_matched_by_a_timer(harness: Harness) -> None:
-    """Each looks for the other before either commits, so only a later match finds the pair."""
+    """
+    The order's transaction and the credit's transaction cannot see each other's uncommitted rows,
+    so only a later matching attempt finds the pair.
+    """
     shop = harness.a_shop()
     order = order_data()
     met_at_a_lock(

@@ -103,7 +103,7 @@ def test_shortage_within_the_tolerance_is_paid_from_fees_automatically(shop: Sho
 
 
 @pytest.mark.parametrize(("tolerance", "paid"), [(0, 9_999), (30, 9_969), (30, 10_001), (500, 9_800)])
-def test_difference_above_the_tolerance_or_fees_is_only_reported(
+def test_overpayment_or_shortage_beyond_the_tolerance_or_fees_only_emits_payment_differs(
     shop: Shop, tolerance: int, paid: int
 ) -> None:
     shop.set_tolerance(tolerance)
@@ -247,7 +247,7 @@ def test_a_tolerated_shortage_is_netted_only_against_refunds_before_payment(make
     assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == ([500], 80)
 
 
-def test_order_netted_against_a_refund_can_be_accepted_again_after_chargeback(shop):
+def test_underpayment_offset_by_a_refund_can_be_accepted_again_after_a_chargeback(shop):
     order = order_data()
     shop.report_order(order)
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 2_000}))
@@ -288,7 +288,7 @@ def retry_refund(shop):
     ("paid", "paid_again", "sent"),
     [(8_000, 10_000, [2_000]), (8_500, 10_000, [500, 1_500]), (8_000, 9_200, [1_200])],
 )
-def test_netted_refund_is_owed_again_if_the_buyer_later_pays_it(
+def test_refund_offset_against_an_underpayment_is_owed_again_if_the_buyer_later_pays_more(
     make_harness, shop, *, paid, paid_again, sent
 ):
     bank, order = a_netted_order_charged_back(make_harness, shop, paid)
@@ -305,8 +305,11 @@ def test_netted_refund_is_owed_again_if_the_buyer_later_pays_it(
     assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == (sent, 100)
 
 
-def test_repaid_netted_refund_is_not_payable_to_the_shop(make_harness, shop):
-    """The command that makes the refund owed again is dropped, so the overdue scan must recover it."""
+def test_money_owed_again_for_a_netted_refund_is_not_payable_to_the_shop(make_harness, shop):
+    """
+    A refund was offset against an underpayment, and the buyer later pays in full. The command that
+    reinstates the refund is lost, so the overdue scan must repeat it.
+    """
     _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
     shop.harness.commands = []
@@ -317,7 +320,9 @@ def test_repaid_netted_refund_is_not_payable_to_the_shop(make_harness, shop):
     assert shop.fees == 100
 
 
-def test_escrow_role_may_restore_a_netted_refund(make_harness, shop, database_url):
+def test_escrow_role_has_the_grants_to_reinstate_a_refund_offset_against_an_underpayment(
+    make_harness, shop, database_url
+):
     _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
     commands, shop.harness.commands = shop.harness.commands, []
@@ -334,7 +339,9 @@ def test_escrow_role_may_restore_a_netted_refund(make_harness, shop, database_ur
             assert find_platform_balance(connection, shop.id, "CNY").fees_minor == 100
 
 
-def test_netted_refund_repaid_in_two_steps_is_refunded_in_two_transfers(make_harness, shop):
+def test_refund_offset_against_an_underpayment_is_sent_in_two_parts_as_the_buyer_pays_more(
+    make_harness, shop
+):
     bank, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     accept_and_charge_back(shop, order, 9_200)
     shop.receive_credit(order, 10_000)
@@ -410,10 +417,13 @@ def test_undoing_a_match_frees_the_whole_credit_including_its_surplus(cli: Holdf
     assert in_suspense(shop, line) == []
 
 
-def test_full_recall_after_the_surplus_was_returned_needs_two_operators(
+def test_operators_can_book_the_full_recall_of_a_credit_whose_surplus_was_already_returned(
     cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
 ) -> None:
-    """The payer gets the surplus twice, at the operator's cost. The order loses only its own amount."""
+    """
+    The payer receives the surplus twice: once as a return and once in the recall. Holdfast's
+    operator bears that cost, and the order loses only its own amount.
+    """
     bank = ScriptedBank(submit=[SETTLED])
     shop.harness = make_harness(bank)
     order, line = a_surplus(shop)
@@ -441,7 +451,7 @@ def test_full_recall_after_the_surplus_was_returned_needs_two_operators(
     assert in_suspense(shop, line) == [1_000]
 
 
-def test_surplus_return_settled_after_an_undo_leaves_the_remainder_in_suspense(
+def test_surplus_return_settling_after_an_unmatch_leaves_the_rest_of_the_credit_in_suspense(
     cli: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     shop: Shop,

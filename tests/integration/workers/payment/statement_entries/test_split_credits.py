@@ -168,7 +168,7 @@ def test_partial_reversals_take_the_unassigned_remainder_first_and_then_each_ord
     books_are_right(books.holdfast)
 
 
-def test_debit_equal_to_one_part_blocks_all_orders_until_operators_decide(books):
+def test_debit_equal_to_part_of_a_split_credit_blocks_the_release_until_operators_assign_it(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -183,7 +183,7 @@ def test_debit_equal_to_one_part_blocks_all_orders_until_operators_decide(books)
     assert books.credited(first, second) == [1_800, 1_200]
 
 
-def test_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
+def test_refund_from_a_split_credit_cites_the_whole_credit_but_cannot_exceed_its_order(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -205,7 +205,7 @@ def test_one_part_of_a_split_credit_can_be_unmatched(books):
     assert books.credited(first, second) == [0, 0]
 
 
-def test_an_undone_part_is_not_matched_by_its_reference(books):
+def test_unmatched_part_of_a_split_credit_is_not_automatically_rematched_by_its_reference(books):
     first = books.order(3_000)
     second = books.order(3_000)
     credit = books.credit(6_000, bank_reference=first["bank_reference"])
@@ -225,7 +225,7 @@ def test_debit_matching_both_an_order_and_a_repayment_reverses_neither(books):
     assert books.balance("receivable") == 0
 
 
-def test_reversal_racing_a_split_undoes_its_parts(books):
+def test_reversal_racing_the_split_of_a_credit_leaves_both_orders_unfunded(books):
     harness = books.harness
     first = books.order(3_000)
     second = books.order(2_000)

@@ -211,7 +211,7 @@ def test_part_payments_and_a_refund_together_fund_an_order(shop):
     assert shop.events("refund.settled", order)
 
 
-def test_rules_are_off_by_default_and_apply_to_waiting_orders_once_enabled(harness, clock):
+def test_standing_rules_are_off_by_default_and_apply_to_waiting_orders_once_enabled(harness, clock):
     shop = Shop(harness, clock)
     overpaid = shop.order()
     unpaid = shop.order()
@@ -232,7 +232,7 @@ def test_rules_are_off_by_default_and_apply_to_waiting_orders_once_enabled(harne
     assert shop.returned == [500]
 
 
-def test_returns_keep_to_the_daily_limit(shop):
+def test_automatic_returns_beyond_the_daily_limit_wait_for_the_next_day_or_for_operators(shop):
     order = shop.order()
     for amount in (10_000, 9_000, 9_000, 9_000, 20_001):
         shop.credit(order, amount)
@@ -310,7 +310,7 @@ def test_a_return_that_bounced_is_left_to_operators(engine, clock):
     harness.close()
 
 
-def test_automatic_returns_id_does_not_depend_on_earlier_refunds(shop):
+def test_id_of_an_automatic_return_does_not_depend_on_earlier_refunds(shop):
     order = shop.order()
     shop.credit(order, 7_000)
     line = shop.credit(order, 8_000)
@@ -372,7 +372,7 @@ def in_every_order(shop, prices, pay, *, is_one_buyer=False):
 
 
 @pytest.mark.parametrize("names_first", [False, True])
-def test_rules_skip_orders_quoted_together_in_one_transfer(shop, names_first):
+def test_standing_rules_leave_a_transfer_that_quotes_two_orders_to_operators(shop, names_first):
     def pay(first, second):
         text = f"Orders {first['bank_reference']},{second['bank_reference'].replace('-', ' ').lower()}thanks"
         shop.credit(first, 10_300, text=text, **({} if names_first else {"bank_reference": ""}))
@@ -386,7 +386,7 @@ def test_rules_skip_orders_quoted_together_in_one_transfer(shop, names_first):
     assert (shop.returned, shop.to_do) == ([], len(found))
 
 
-def test_only_a_timely_quote_of_the_whole_reference_keeps_an_order_open(shop):
+def test_partial_or_late_quote_of_an_orders_reference_does_not_prevent_its_expiry(shop):
     shorter, late, inside, named = (
         shop.order(bank_reference=reference) for reference in ("QQ-100", "QQ-200", "QQ-300", "QQ-300-2")
     )
@@ -398,7 +398,7 @@ def test_only_a_timely_quote_of_the_whole_reference_keeps_an_order_open(shop):
     assert [*map(shop.state, (shorter, late, inside, named))] == [*["closed"] * 3, "funded"]
 
 
-def test_another_shop_cannot_block_a_rule_with_a_common_word_reference(shop, harness):
+def test_another_shops_reference_that_is_a_common_word_does_not_block_automatic_funding(shop, harness):
     other = fresh("shop")
     execute(harness, AddShop(shop=other))
     for reference in ("INVOICE", "2035", "OTHER-123"):
@@ -419,7 +419,7 @@ def test_a_payment_under_an_abandoned_orders_reference_is_left_to_operators(shop
     assert (shop.returned, shop.to_do) == ([], len(found))
 
 
-def test_a_rule_waits_for_the_orders_that_are_queued(shop):
+def test_standing_rule_waits_for_queued_orders_before_it_funds_an_order(shop):
     old = shop.order(5_000)
     overpaid = shop.order()
     with shop.harness.backlog(PAYMENT_INTAKE):
@@ -474,7 +474,7 @@ def test_operators_decide_if_the_buyers_other_order_matches_the_amount_better(ha
     assert shop.returned == [100]
 
 
-def test_parts_within_the_tolerance_fund_an_order_once_fees_cover_it(harness, clock):
+def test_part_payments_fund_an_order_once_the_shops_fees_cover_their_tolerated_shortage(harness, clock):
     shop = Shop(harness, clock, **ALL_RULES, **TOLERANT)
     uncovered = shop.order()
     too_short = shop.order()
@@ -555,7 +555,7 @@ def test_second_payment_matching_the_buyers_next_order_is_left_to_operators(shop
     assert shop.to_do == 1
 
 
-def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
+def test_unpaid_order_expires_only_once_bank_statements_are_complete_up_to_its_deadline(shop):
     order = shop.order()
     timely = shop.order()
     unnamed = shop.order(7_000)

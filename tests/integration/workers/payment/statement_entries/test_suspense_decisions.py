@@ -29,7 +29,10 @@ def paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
 
 
 def test_two_operators_assign_a_debit_to_its_credit(cli: Holdfast, harness: Harness) -> None:
-    """The release waits for the decision: the debit either reduces the hold or reverses no credit."""
+    """
+    The hold is not released until two operators decide. If they assign the debit to the order's
+    credit, the hold is reduced; if they assign it to no credit, the hold is released in full.
+    """
     shop = harness.a_shop()
     for named in (True, False):
         order, line = paid_order(harness, shop)

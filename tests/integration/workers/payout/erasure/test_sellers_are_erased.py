@@ -287,7 +287,7 @@ def test_the_file_of_an_expired_proposal_is_deleted(harness):
     assert harness.execute("SELECT why FROM proposals WHERE sealed IS NOT NULL") == [("open",)]
 
 
-def test_erasure_ends_links_and_schedules(harness, platform):
+def test_erasure_revokes_the_sellers_page_links_and_ends_their_payout_schedules(harness, platform):
     allow_schedules(harness, platform.shop)
     seller = harness.a_seller(platform)
     other = harness.a_seller(platform)

@@ -68,7 +68,7 @@ def settled(market):
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
+def test_withdrawal_whose_payment_was_lost_from_the_journal_settles_without_being_paid_again(market, order):
     repeat_lost_payments_id(market, order, DESTINATION)
     assert settled(market) == [WITHDRAWAL]
     assert market.at_bank() == {WITHDRAWAL}
@@ -79,7 +79,9 @@ def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.parametrize("was_paid", [False, True])
-def test_reused_id_with_another_account_pauses_payouts_until_resolved(market, order, was_paid):
+def test_lost_payments_id_reused_for_another_account_pauses_payouts_until_operators_resolve_it(
+    market, order, was_paid
+):
     repeat_lost_payments_id(market, order, ANOTHER)
     market.withdraw(700)
     assert market.run_all() == {WITHDRAWAL}
@@ -99,7 +101,7 @@ def test_reused_id_with_another_account_pauses_payouts_until_resolved(market, or
     assert market.violations() == []
 
 
-def test_refund_reusing_a_lost_refunds_id_reaches_its_own_buyer(market):
+def test_refund_whose_id_matches_a_lost_payment_to_another_account_is_paid_after_a_retry(market):
     harness = market.with_every_kind().harness
     id_ = market.open_transfers()[REFUND].end_to_end_id
     refund = market.open_transfers()[REFUND].reference

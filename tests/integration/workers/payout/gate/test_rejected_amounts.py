@@ -66,7 +66,9 @@ def test_amount_only_rejection_does_not_lift_an_earlier_account_refusal(market):
 
 
 @pytest.mark.parametrize(("amount_only", "ended"), [(False, "sch-1"), (True, None)])
-def test_rejecting_a_run_ends_its_schedule_unless_amount_only(harness, market, amount_only, ended):
+def test_rejecting_a_scheduled_payout_ends_its_schedule_unless_only_the_amount_is_rejected(
+    harness, market, amount_only, ended
+):
     allow_schedules(harness, market.shop)
     harness.send_seller_requests(market.platform.sets_schedule(market.seller, currency="EUR"))
     harness.seller_withdraws(run := a_run(market.shop, market.seller, 15_00, currency="EUR"))

@@ -35,7 +35,9 @@ def why(market, **more):
 
 
 @at_each_stage
-def test_debt_fails_only_the_payouts_needed_to_cover_it_after_verification(market, is_submitted):
+def test_unsent_payouts_fail_to_cover_a_debt_only_as_needed_and_after_seller_verification(
+    market, is_submitted
+):
     small = market.harness.released_order(market.shop, splits={market.seller: 1_000}, currency="EUR")
     for amount in (WITHDRAWAL, 4_400, 500):
         market.withdraw(amount)
@@ -100,7 +102,7 @@ def test_thiefs_payout_stays_in_review_after_freeze_reset_and_unfreeze(market, i
     assert market.violations() == []
 
 
-def test_a_second_reset_needs_a_second_review(market):
+def test_second_password_reset_stops_a_payout_that_was_approved_after_the_first(market):
     market.withdraw()
     STOPS["pause"].make(market)
     market.reset_password()
@@ -111,7 +113,7 @@ def test_a_second_reset_needs_a_second_review(market):
     assert market.run_all() == set()
 
 
-def test_the_first_operators_rejection_holds_the_payment_until_two_agree(market):
+def test_payout_rejected_by_one_operator_stays_unsent_until_two_operators_approve_it(market):
     market.withdraw()
     market.submit()
     market.run(market.review(RejectWithdrawal))
@@ -133,7 +135,7 @@ def test_rejection_holds_other_payouts_to_the_account_until_each_is_approved(mar
 
 
 @pytest.mark.parametrize("stop", ["freeze", "pause"])
-def test_lifting_a_stop_records_the_waiting_payouts_for_the_approver(market, stop):
+def test_lifting_a_freeze_or_pause_lists_the_waiting_payouts_in_the_action_log(market, stop):
     market.withdraw()
     market.submit()
     STOPS[stop].make(market)

@@ -74,7 +74,7 @@ def test_second_enrolment_in_a_batch_needs_the_passkey_of_the_first(shop):
 
 
 def test_shop_not_requiring_passkeys_refuses_new_ones_but_enforces_stored_ones(shop):
-    """A stored passkey can still be replaced."""
+    """A seller who already has a passkey can still replace it after the shop turns passkeys off."""
     assert shop.send(shop.platform.sets_passkey("ada", Device())) == "invalid_data"
     assert shop.send(shop.platform.enrols("bo", registers=Device())) == "invalid_data"
     shop.protect().set_term(on=False)

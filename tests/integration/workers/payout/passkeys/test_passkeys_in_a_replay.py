@@ -63,7 +63,7 @@ def test_thiefs_requests_do_not_overtake_a_lost_passkey_registration(shop, lost_
         (True, ["passkey_requirement_ended"], True, "enrolled", "enrolled"),
     ],
 )
-def test_passkey_requirement_refuses_a_replayed_enrolment_only_if_unchanged_since(
+def test_passkey_setting_refuses_a_replayed_enrolment_only_if_the_setting_has_not_changed(
     shop, *, was_on, lost_actions, is_on, without_passkey, with_passkey
 ):
     shop.set_term(on=was_on)
@@ -118,7 +118,10 @@ def test_a_registration_that_the_replay_could_not_repeat_is_reported(shop, obsta
 
 
 def test_reset_whose_cancellation_was_lost_does_not_remove_the_passkey(shop):
-    """The next reset does."""
+    """
+    A restore lost the cancellation of a password reset, so the reset appears open again. Only a
+    newly opened reset lets the seller set a password without the passkey.
+    """
     shop.protect().open_reset()
     with replaying(shop.harness):
         lose_actions(shop, ["password_reset_cancelled"], f"{shop.shop}/ada")

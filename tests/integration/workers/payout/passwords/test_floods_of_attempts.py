@@ -19,7 +19,10 @@ from workers.relay.reconciler import sweep
 def test_an_unknown_seller_costs_the_same_work_as_a_wrong_password(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Both wait their turn for one argon2 check with the same parameters; only then are they answered."""
+    """
+    A request for an unknown seller gets an argon2 check with the same parameters as a wrong
+    password, so the response time does not reveal which sellers exist.
+    """
     seller = harness.a_seller(platform, available=10_000)
     checks: list[str] = []
     hasher = harness.password_tools.passwords._hasher
@@ -74,10 +77,13 @@ def test_early_withdrawal_is_evaluated_normally_if_the_seller_enrols_first(
     ]
 
 
-def test_flood_of_attempts_gets_low_priority_and_is_eventually_decided(
+def test_flood_of_password_attempts_is_decided_in_limited_batches_until_none_remains(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A request behind a flood gets the thread after one round, and not after the whole flood."""
+    """
+    The worker yields its thread after each batch, so other requests need not wait for the whole
+    flood.
+    """
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     harness.book_withdrawals(
         *[platform.withdraws(fresh("nobody"), 1) for _ in range(3 * password_handlers._ROUND)]
@@ -97,10 +103,10 @@ def test_flood_of_attempts_gets_low_priority_and_is_eventually_decided(
 
 
 @pytest.mark.parametrize("flood", ["of names that nobody knows", "of guesses at one seller"])
-def test_withdrawal_behind_another_shops_flood_is_decided_in_the_first_round(
+def test_withdrawal_behind_another_shops_password_flood_is_accepted_in_the_first_batch(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch, flood: str
 ) -> None:
-    """It is requested last, behind more attempts than one round can check."""
+    """The withdrawal is requested last, behind three batches' worth of wrong passwords."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     other = harness.platform(harness.a_shop())
     paid = harness.a_seller(other, available=10_000)
@@ -112,7 +118,7 @@ def test_withdrawal_behind_another_shops_flood_is_decided_in_the_first_round(
     assert turns_until_paid(harness, asked, other.withdraws(paid, 100)) == 1
 
 
-def test_withdrawal_behind_guesses_at_another_seller_is_decided_in_the_first_round(
+def test_withdrawal_behind_password_guesses_at_another_seller_is_accepted_in_the_first_batch(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
@@ -127,7 +133,10 @@ def test_withdrawal_behind_guesses_at_another_seller_is_decided_in_the_first_rou
 def test_many_concurrent_floods_do_not_starve_a_withdrawal(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch, flooding: str
 ) -> None:
-    """Each round checks a random subset of attempts; the withdrawal is paid before the floods run out."""
+    """
+    Each batch checks a random selection of the waiting attempts, so the withdrawal is accepted
+    before all the guesses have been checked.
+    """
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     turns = 12
     paid = harness.a_seller(platform, available=10_000)
@@ -158,7 +167,10 @@ def turns_until_paid(harness: Harness, before: list[InboundEvent], withdrawal: I
 def test_all_attempts_of_one_seller_are_decided_during_a_flood(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They are checked one at a time; yielding the thread must not drop those that still wait."""
+    """
+    One seller's attempts are checked one at a time. The worker must not drop the waiting attempts
+    when it yields its thread.
+    """
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     seller = harness.a_seller(platform, available=10_000)
     emitted = harness.seller_withdraws(

@@ -70,7 +70,7 @@ REFUSED = ("withdrawal.rejected", "wrong_password")
 WITHDRAWAL_ACCEPTED = ("withdrawal.accepted", None)
 
 
-def test_two_operators_allow_a_new_password_which_cools_off(
+def test_reset_approved_by_two_operators_allows_a_new_password_with_a_cooling_off_period(
     harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
     harness.execute(
@@ -175,7 +175,7 @@ def test_request_that_expired_or_predates_the_last_change_must_be_repeated(
     assert "changed after" in reset("ada", "--event", again.envelope.id).err
 
 
-def test_request_event_cannot_open_a_second_reset(
+def test_event_that_opened_a_password_reset_cannot_open_a_second_one(
     harness: Harness, platform: SellersPlatform, seller: str, open_reset_id: str, reset: Reset
 ) -> None:
     assert (
@@ -241,7 +241,10 @@ def test_reset_sends_pending_withdrawals_to_review_and_rejects_unchecked_ones(
 def test_password_check_in_progress_fails_when_a_reset_opens(
     harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
-    """The check runs outside any transaction, so the hash that it used may be invalid by the time it ends."""
+    """
+    The password is checked outside any transaction, so a reset can invalidate the stored hash while
+    the check is running.
+    """
     reset("ada", "--event", request_id)
     harness.book_withdrawals(platform.withdraws(seller, 1))
     turns, _ = password_handlers._count(

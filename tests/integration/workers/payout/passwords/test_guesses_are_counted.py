@@ -105,7 +105,10 @@ def test_right_password_resets_the_count_even_with_insufficient_funds(
 def test_lockout_also_blocks_enrolments_and_password_changes(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Otherwise an attacker could keep guessing through them."""
+    """
+    Enrolments and password changes also check the password, so an attacker could otherwise use them
+    to keep guessing.
+    """
     seller = harness.a_seller(platform)
     guess(harness, platform, seller, 5)
     asked = [

@@ -147,7 +147,9 @@ def restore_after_which_the_shop_resends_both(harness, lost, newer):
 )
 @pytest.mark.parametrize("newer_kind", NEWER)
 @pytest.mark.parametrize("lost_kind", LOST)
-def test_a_newer_request_does_not_overtake_a_lost_one(harness, platform, lost_kind, newer_kind, restore):
+def test_replayed_request_and_a_newer_one_get_the_same_answers_as_without_a_restore(
+    harness, platform, lost_kind, newer_kind, restore
+):
     def history(password):
         seller = fresh("s") if lost_kind == "enrolment" else harness.a_seller(platform)
         harness.released_order(platform.shop, splits={seller: 10_000})
@@ -201,7 +203,7 @@ def test_requests_held_during_the_replay_keep_their_order(harness, platform, is_
     assert state(harness, platform, seller)["passwords"] == [THIRD]
 
 
-def test_possibly_earlier_password_change_is_decided_before_a_withdrawal(harness, platform):
+def test_withdrawal_waits_for_a_queued_password_change_that_may_have_been_sent_first(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = platform.withdraws(seller, 1_000, password=NEW)
     with replaying(harness):
@@ -212,7 +214,7 @@ def test_possibly_earlier_password_change_is_decided_before_a_withdrawal(harness
     assert answers(harness, withdrawal) == [COOLING_OFF]
 
 
-def test_password_change_undecided_at_the_restore_point_precedes_a_lost_one(harness, platform):
+def test_password_change_undecided_at_the_restore_point_is_applied_before_a_replayed_one(harness, platform):
     seller = harness.a_seller(platform)
     first = platform.changes_password(seller, old=OLD, new=NEW)
     harness.book_seller_requests(first)
@@ -222,7 +224,9 @@ def test_password_change_undecided_at_the_restore_point_precedes_a_lost_one(harn
     assert state(harness, platform, seller)["passwords"] == [THIRD]
 
 
-def test_resent_lost_password_change_is_decided_before_a_lost_withdrawal(harness, platform):
+def test_resent_password_change_lost_in_a_restore_is_decided_before_the_withdrawal_after_it(
+    harness, platform
+):
     seller = harness.a_seller(platform, available=10_000)
     change, resent = (platform.changes_password(seller, old=OLD, new=NEW, event_id="e-1") for _ in range(2))
     withdrawal = platform.withdraws(seller, 5_000, password=NEW)
@@ -236,7 +240,9 @@ def test_resent_lost_password_change_is_decided_before_a_lost_withdrawal(harness
 
 
 @pytest.mark.parametrize("event_id", ["e-1", "e-2"])
-def test_resent_lost_withdrawal_is_decided_before_a_lost_password_change(harness, platform, event_id):
+def test_withdrawal_lost_in_a_restore_and_resent_with_a_newer_password_is_accepted_once(
+    harness, platform, event_id
+):
     seller = harness.a_seller(platform, available=10_000)
     lost = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id="e-1")
     resent = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id=event_id, password=NEW)
@@ -247,7 +253,7 @@ def test_resent_lost_withdrawal_is_decided_before_a_lost_password_change(harness
     assert state(harness, platform, seller)["withdrawals"] == [(5_000, "accepted")]
 
 
-def test_lost_enrolment_is_not_replaced_by_another_with_its_id(harness, platform):
+def test_enrolment_lost_in_a_restore_wins_over_a_different_one_sent_under_its_event_id(harness, platform):
     seller = fresh("s")
     lost = platform.enrols(seller, password=NEW, event_id="e-1")
     with replaying(harness):
@@ -262,7 +268,9 @@ def test_lost_enrolment_is_not_replaced_by_another_with_its_id(harness, platform
 
 
 @pytest.mark.parametrize("reused", ["another request", "an invalid request"])
-def test_request_reusing_a_lost_id_does_not_overtake_a_password_change(harness, platform, reused):
+def test_enrolment_reusing_a_replayed_event_id_cannot_add_an_account_before_a_password_change(
+    harness, platform, reused
+):
     seller = harness.a_seller(platform)
     theft = platform.enrols(seller, destination_id="d-2", destination=OTHER_ACCOUNT, event_id="e-1")
     earlier = {
@@ -304,8 +312,13 @@ def test_withdrawal_undecided_at_the_restore_point_does_not_overtake_a_password_
     assert answers(harness, theft) == [("withdrawal.rejected", "wrong_password")]
 
 
-def test_lost_password_change_sends_a_cooled_off_withdrawal_to_review(harness, platform):
-    """The cooling-off ended during the outage."""
+def test_replayed_password_change_sends_a_withdrawal_to_review_although_its_cooling_off_ended(
+    harness, platform
+):
+    """
+    The withdrawal's cooling-off period ends during the outage, before the password change that was
+    lost in the restore is replayed.
+    """
     seller, _ = a_cooling_withdrawal(harness, platform)
     let_time_pass(harness, seller)
     with in_doubt(harness), replaying(harness):
@@ -326,7 +339,7 @@ def test_replay_finishes_although_an_id_was_reused_for_another_request(harness, 
     poll(harness)
 
 
-def test_replayed_withdrawal_does_not_wait_for_its_destinations_held_enrolment(harness, platform):
+def test_replayed_withdrawal_to_an_account_enrolled_only_during_the_replay_is_rejected(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     lost = platform.withdraws(seller, 5_000, destination_id="d-2")
     with replaying(harness):
@@ -347,7 +360,7 @@ def test_replayed_scheduled_run_does_not_wait_for_a_held_password_change(harness
     assert answers(harness, run) == [ACCEPTED]
 
 
-def test_replayed_copy_of_a_held_request_is_not_dropped_as_answered(harness, platform):
+def test_replayed_copy_of_a_deferred_withdrawal_is_not_skipped_as_already_answered(harness, platform):
     lost = platform.withdraws(harness.a_seller(platform), 5_000)
     with replaying(harness):
         send(harness, lost)
@@ -448,8 +461,11 @@ def test_replayed_verification_verdict_does_not_undo_a_newer_one(harness, platfo
     assert answers(harness, withdrawal) == [("withdrawal.rejected", "not_verified")]
 
 
-def test_newer_negative_verdict_rejects_a_replayed_withdrawal(harness, platform):
-    """A documented limit: a verdict that stops payouts does not wait."""
+def test_newer_failed_identity_verification_rejects_a_replayed_withdrawal(harness, platform):
+    """
+    This is a documented limitation: a verification result that stops payouts applies at once, even
+    to older withdrawals that are still being replayed.
+    """
     seller = a_verified_seller(harness, platform)
     lost = platform.withdraws(seller, 5_000)
     with replaying(harness):
@@ -466,7 +482,9 @@ def test_newer_negative_verdict_rejects_a_replayed_withdrawal(harness, platform)
     ],
     ids=["dispute", "refund"],
 )
-def test_newer_withdrawal_cannot_take_the_money_of_a_lost_dispute_or_refund(harness, platform, objects):
+def test_newer_withdrawal_cannot_take_money_claimed_by_a_replayed_dispute_or_refund(
+    harness, platform, objects
+):
     seller = harness.a_seller(platform)
     order = order_data(splits={seller: 10_000})
     harness.send_orders(order_paid(platform.shop, order))

@@ -77,7 +77,10 @@ def test_failed_refund_is_retried_under_a_new_id_and_settles_once(
 
 
 def test_refund_returned_twice_is_booked_each_time(cli: Holdfast, make_harness: HarnessFactory) -> None:
-    """The second attempt's postings need their own ids; under the first attempt's they would be skipped."""
+    """
+    Each attempt needs its own posting ids. If the second attempt reused the ids of the first, its
+    postings would be skipped as duplicates.
+    """
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
@@ -209,7 +212,7 @@ def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
     books_are_right(cli)
 
 
-def test_reversed_amount_is_not_booked_as_paid_another_way(
+def test_manually_settling_a_partly_charged_back_refund_books_only_the_remainder(
     cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
@@ -245,7 +248,10 @@ def test_fully_charged_back_refund_cannot_be_settled_manually(
 def test_late_settlement_is_not_booked_if_the_refund_amount_changed(
     cli: Holdfast, make_harness: HarnessFactory, monkeypatch: pytest.MonkeyPatch, since: str
 ) -> None:
-    """The ledger would book the amount that is open today, and not the amount that the bank sent."""
+    """
+    Booking the settlement would use the refund's current amount, which is no longer the amount that
+    the bank sent.
+    """
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     taken_first = since == "come again"
     harness = make_harness(
@@ -334,10 +340,13 @@ class _SlowBank(ScriptedBank):
 
 
 @pytest.mark.typed_names
-def test_previous_attempts_late_status_does_not_apply_to_the_new_one(
+def test_late_bank_status_of_a_refunds_previous_attempt_does_not_fail_the_retry(
     cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """If booked as failed while the bank executes it, the refund would be retried and paid twice."""
+    """
+    If the retry were marked as failed while the bank executes it, the refund could be retried again
+    and paid twice.
+    """
     bank = _SlowBank(submit=[NO_ANSWER, PENDING], find=[REJECTED, REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
@@ -362,10 +371,13 @@ def test_previous_attempts_late_status_does_not_apply_to_the_new_one(
     books_are_right(cli)
 
 
-def test_status_query_for_the_previous_attempt_does_not_send_the_new_one(
+def test_status_query_for_a_refunds_previous_attempt_does_not_submit_the_retry(
     cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """If sent without being recorded as sent, it would be held after a chargeback, and later paid twice."""
+    """
+    A status query would submit the retry without recording it as sent. A chargeback could then put
+    the refund on hold although it was paid, and it would later be paid twice.
+    """
     bank = ScriptedBank(submit=[REJECTED, NO_ANSWER], find=[NEVER_SEEN])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness)

@@ -76,7 +76,10 @@ def line_of(harness: Harness, order: dict[str, str]) -> str:
 def test_refund_instruction_names_the_credit_assigned_to_the_order(
     make_harness: HarnessFactory,
 ) -> None:
-    """The buyer quoted another order's reference, and the bank knows only the quoted one."""
+    """
+    The buyer quoted another order's reference by mistake. The instruction must repeat that
+    reference, because the bank knows the credit only by it.
+    """
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -131,7 +134,10 @@ def test_settled_refund_is_booked_as_paid_out(make_harness: HarnessFactory) -> N
 
 
 def test_a_refused_refund_fails_and_stays_refundable(make_harness: HarnessFactory) -> None:
-    """The money never returns to the hold, which may be closed by then. Operators decide about it."""
+    """
+    The money does not return to the hold, which may already be closed. It stays refundable until
+    operators retry the refund or settle it manually.
+    """
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop, _, refund_id = a_refund(harness)
     failed = only_event(harness.emitted, "refund.failed").data
@@ -265,8 +271,13 @@ def test_contradicting_final_refund_status_moves_nothing_and_is_reported(
     assert alerts_in(logged) == [("bank_contradicts_itself", "failed", "returned")]
 
 
-def test_duplicate_refund_return_is_no_contradiction(make_harness: HarnessFactory) -> None:
-    """A rejected and a returned refund are both `failed`, so the ledger shows whether it had settled."""
+def test_refund_return_reported_twice_is_booked_once_and_raises_no_alert(
+    make_harness: HarnessFactory,
+) -> None:
+    """
+    Rejected and returned refunds both have the state `failed`. Only the return of a rejected refund
+    is a contradiction, so the ledger is used to tell the two apart.
+    """
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
@@ -396,7 +407,10 @@ def test_overdue_scan_finds_a_refund_whose_command_was_lost(
 
 
 def test_a_chargeback_after_a_settled_refund_leaves_it_settled(make_harness: HarnessFactory) -> None:
-    """The buyer has been paid twice. The part that the hold does not cover appears in `incoming`."""
+    """
+    The buyer receives both the refund and the chargeback. The whole chargeback is booked to the
+    `incoming` account, and the seller's remaining hold is unchanged.
+    """
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, order, refund_id = a_refund(harness)
     charged_back(harness, order)

@@ -22,7 +22,7 @@ from workers.payment.statement_entries import handlers as payment
 def test_refund_is_not_sent_if_a_concurrent_chargeback_commits(
     make_harness: Callable[[ScriptedBank], Harness], was_submitted: str
 ) -> None:
-    """The buyer would be paid twice: by their own bank, and by us."""
+    """Otherwise the buyer would be paid twice: once by the chargeback and once by the refund."""
     bank = ScriptedBank(
         submit=[SETTLED] if was_submitted == "never" else [NO_ANSWER, SETTLED], find=[NEVER_SEEN]
     )

@@ -132,7 +132,9 @@ def test_schedule_is_rejected_unless_seller_page_and_shop_option_are_enabled(har
     assert answers(harness.send_seller_requests(platform.sets_schedule(seller))) == ["schedules_disabled"]
 
 
-def test_a_schedule_id_is_used_once(harness, platform, seller):
+def test_schedule_id_cannot_be_reused_for_other_terms_or_after_the_schedule_is_replaced(
+    harness, platform, seller
+):
     def sets(*arguments, **terms):
         return harness.send_seller_requests(platform.sets_schedule(seller, *arguments, **terms))
 
@@ -221,7 +223,9 @@ ENDS = {
 
 
 @pytest.mark.parametrize("reason", ENDS)
-def test_earlier_schedule_ending_stops_a_run_that_is_processed_first(harness, platform, seller, reason):
+def test_scheduled_payout_is_rejected_if_an_earlier_queued_request_ends_its_schedule(
+    harness, platform, seller, reason
+):
     with harness.backlog(PAYOUT_SELLER):
         assert runs(harness, platform, seller) == []
         harness.book_seller_requests(ENDS[reason](platform, seller))
@@ -288,7 +292,9 @@ def test_failed_or_returned_run_ends_its_schedule_unlike_other_payouts(make_harn
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_earlier_chargeback_rejects_a_run_instead_of_reducing_it(harness, platform, seller):
+def test_queued_chargeback_causes_a_scheduled_payout_to_be_rejected_rather_than_reduced(
+    harness, platform, seller
+):
     order = harness.released_order(platform.shop, splits={seller: 3_000})
     with harness.backlog(PAYMENT_BANK):
         assert runs(harness, platform, seller, 13_000) == []
@@ -334,7 +340,10 @@ def test_run_and_withdrawal_are_funded_in_order_of_arrival(
 def test_replay_keeps_arrival_order_of_run_and_withdrawal_despite_a_waiting_refund(
     harness, platform, seller, run_is_first, first_is_deferred
 ):
-    """The restored database has the first request, undecided. The bank paid it; the second was rejected."""
+    """
+    The restored database contains only the first request, still undecided. Before the restore, the
+    first was paid and the second was rejected, so the replay must give the same results.
+    """
     events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
     first, second = reversed(events) if run_is_first else events
     harness.book_withdrawals(first)
@@ -367,7 +376,7 @@ def test_replay_keeps_arrival_order_of_run_and_withdrawal_despite_a_waiting_refu
 
 
 @pytest.mark.parametrize("run_is_first", [True, False])
-def test_withdrawals_stay_behind_a_failed_refund_event_during_a_replay(
+def test_withdrawals_in_a_replay_wait_until_an_earlier_failed_refund_event_is_discarded(
     harness, platform, seller, run_is_first
 ):
     events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
@@ -401,7 +410,9 @@ def test_withdrawals_stay_behind_a_failed_refund_event_during_a_replay(
 
 
 @pytest.mark.parametrize("is_run", [True, False])
-def test_request_undecided_at_the_restore_point_waits_for_the_lost_backlog(harness, platform, seller, is_run):
+def test_withdrawal_undecided_at_the_restore_point_waits_until_the_replay_reaches_that_point(
+    harness, platform, seller, is_run
+):
     harness.book_withdrawals(
         a_run(platform.shop, seller, 4_000) if is_run else platform.withdraws(seller, 4_000)
     )
@@ -438,7 +449,7 @@ def test_lost_run_command_is_resent_and_a_duplicate_pays_once(harness, platform,
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_new_run_cannot_take_the_id_of_a_lost_run(harness, platform, seller):
+def test_replayed_scheduled_payout_wins_over_a_new_one_sent_under_its_event_id(harness, platform, seller):
     event_id = fresh("e")
     new = a_run(platform.shop, seller, 3_000, event_id=event_id)
     lost = replace(a_run(platform.shop, seller, 10_000, event_id=event_id), is_replayed=True)
@@ -519,7 +530,9 @@ def test_runs_need_the_shops_scheduled_payouts_option_and_a_finalized_upgrade(ha
 
 
 @pytest.mark.parametrize(("stop", "ended"), [("debt", []), ("rejection", ["payout_rejected"])])
-def test_rejecting_an_unsent_run_ends_its_schedule_but_a_debt_does_not(harness, platform, stop, ended):
+def test_schedule_ends_if_operators_reject_its_unsent_payout_but_not_if_a_debt_cancels_it(
+    harness, platform, stop, ended
+):
     seller = harness.a_seller(platform)
     order = harness.released_order(platform.shop, splits={seller: 10_000})
     harness.send_seller_requests(platform.sets_schedule(seller))

@@ -109,7 +109,7 @@ def test_cooling_off_applies_after_the_freeze(harness: Harness, platform: Seller
 
 
 def test_withdrawal_racing_an_unfreeze_is_resumed(harness: Harness, platform: SellersPlatform) -> None:
-    """Otherwise it would wait forever for a freeze that has already ended."""
+    """Otherwise the withdrawal would wait forever for a freeze that has already ended."""
     seller = harness.a_seller(platform, available=10_000)
     freeze(harness, platform, seller)
     harness.book_withdrawals(platform.withdraws(seller, 2_000))
@@ -150,7 +150,10 @@ def test_freeze_waits_for_a_submission_in_progress(harness: Harness, platform: S
 def test_enrolment_with_money_already_waiting_starts_a_cooling_off(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Otherwise a holder of the platform's key could enrol as a seller who never did, and be paid at once."""
+    """
+    Otherwise anyone with the platform's key could enrol in the name of a seller who has not yet
+    enrolled, and withdraw that seller's money at once.
+    """
     harness.released_order(platform.shop, splits={"s-rich": 1_000})
     harness.send_seller_requests(platform.enrols("s-rich"))
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws("s-rich", 1_000))) == [COOLING_OFF]

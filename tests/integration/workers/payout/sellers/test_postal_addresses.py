@@ -61,7 +61,7 @@ def test_address_reaches_the_connector_and_is_not_stored_in_clear(harness, platf
     )
 
 
-def test_destination_without_address_is_stored_and_sent_as_before(harness, platform):
+def test_destination_without_an_address_is_stored_and_sent_without_an_address_field(harness, platform):
     seller = harness.a_seller(platform, available=500)
     stored = harness.value("SELECT details_encrypted FROM destinations WHERE seller_id = :s", s=seller)
     details = harness.vault.decrypt(bytes(stored), destination_context(platform.shop, seller, "d-1"))

@@ -67,7 +67,7 @@ def test_reencrypted_duplicate_gets_the_first_answer_and_leaves_the_lockout_unch
     assert failures(harness, platform) == 1
 
 
-def test_guessing_under_a_used_id_causes_no_lockout_and_soon_reveals_nothing(harness, platform):
+def test_password_guesses_under_a_used_event_id_cause_no_lockout_and_get_limited_feedback(harness, platform):
     def guess(password):
         return harness.send_seller_requests(platform.enrols("s", event_id="e", password=password))[0].data
 
@@ -108,7 +108,7 @@ def test_request_under_a_rejected_id_gets_the_same_rejection(harness, platform):
     assert failures(harness, platform) == 1
 
 
-def test_a_repeated_withdrawal_keeps_its_answer(harness, platform):
+def test_withdrawal_repeated_with_a_wrong_password_gets_its_original_acceptance(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
     request = {"withdrawal_id": "w", "event_id": "e"}
     accepted, *_ = harness.seller_withdraws(platform.withdraws(seller, 600, **request))

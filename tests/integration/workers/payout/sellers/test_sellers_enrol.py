@@ -184,7 +184,10 @@ def test_encrypted_part_for_another_event_seller_or_shop_is_refused(harness: Har
 def test_invalid_destination_is_refused_with_the_fields_name(
     harness: Harness, destination: dict[str, str], field: str
 ) -> None:
-    """At enrolment the mistake costs a correction; at the bank it costs a failed payout."""
+    """
+    An invalid account is cheap to correct at enrolment. If only the bank detected it, a payout
+    would fail.
+    """
     shop = harness.a_shop()
     [emitted] = harness.send_seller_requests(harness.platform(shop).enrols("s-1", destination=destination))
     assert (emitted.type, emitted.data["reason"]) == ("seller.rejected", "invalid_data")

@@ -172,7 +172,9 @@ def test_a_changed_profile_applies_as_soon_as_the_connector_restarts(bank, shop)
 
 
 @pytest.mark.parametrize("is_connector_back", [False, True])
-def test_a_replay_after_a_long_outage_repeats_each_result(bank, shop, is_connector_back):
+def test_replay_after_a_long_connector_outage_accepts_and_refuses_the_same_accounts_as_before(
+    bank, shop, is_connector_back
+):
     bank.last_ran(3 * DAY)
     if is_connector_back:
         bank.restart()
@@ -244,7 +246,9 @@ def test_qr_iban_accepted_before_the_connector_upgrade_stays_enrolled(bank, shop
 
 
 @pytest.mark.parametrize("after_the_restore", ["connector down", "connector back", "profile changed"])
-def test_a_replay_gives_a_qr_iban_its_first_answer(bank, shop, after_the_restore):
+def test_replayed_qr_iban_enrolment_is_accepted_only_if_it_predates_the_connector_upgrade(
+    bank, shop, after_the_restore
+):
     bank.last_ran_as_0_10(4 * HOUR)
     bank.last_ran(2 * HOUR)
     if after_the_restore == "profile changed":

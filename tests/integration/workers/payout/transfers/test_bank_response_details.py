@@ -172,7 +172,9 @@ def test_refused_transfer_stays_unknown_while_status_queries_go_unanswered(submi
     assert (sent.row.state, sent.money) == ("unknown", 4_000)
 
 
-def test_unanswered_transfer_is_resent_after_never_seen_and_fails_if_refused(submit_to: HandOver) -> None:
+def test_unanswered_transfer_unknown_to_the_bank_is_resent_once_and_fails_if_refused(
+    submit_to: HandOver,
+) -> None:
     sent = submit_to(ScriptedBank(submit=[NO_ANSWER, REFUSED], find=[NEVER_SEEN]))
     sent.ask()
     assert sent.row.state == "unknown"
@@ -237,7 +239,10 @@ def test_return_larger_than_the_payout_is_not_booked(make_harness: HarnessFactor
 def test_partially_returned_refund_is_retried_with_the_returned_amount(
     make_harness: HarnessFactory,
 ) -> None:
-    """Of a refund of 30.00 and 10.00 from two sellers, 39.99 was returned. The retry may send no more."""
+    """
+    The bank returns only 39.99 of a 40.00 refund shared by two sellers, so the retry must send
+    39.99.
+    """
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()

@@ -329,7 +329,10 @@ def test_manually_resolved_credit_return_follows_a_later_bank_status(
 def test_late_return_of_a_credit_that_funds_an_order_is_reported(
     make_harness: HarnessFactory,
 ) -> None:
-    """The payer has the money back, but the credit funds an order, so nothing is booked."""
+    """
+    Operators resolved the return as not made, and the credit then funded an order. When the bank
+    later confirms the return, a discrepancy is counted and nothing is booked.
+    """
     before = late_status_count()
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[SETTLED]))
     order = a_credit_on_its_way_back(harness)
@@ -396,7 +399,10 @@ def test_resolving_a_refund_of_two_credits_fails_only_the_unanswered_one(
 def test_late_settlement_of_an_already_resent_refund_is_reported(
     make_harness: HarnessFactory,
 ) -> None:
-    """The buyer was paid twice. Operators must decide what to do, so nothing is booked."""
+    """
+    The bank confirms the first attempt after the retry has settled, so the buyer was paid twice. A
+    discrepancy is counted for operators, and the refund is not booked again.
+    """
     before = late_status_count()
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER, SETTLED], find=[SETTLED]))
     shop, refund_id = a_refund(harness)

@@ -257,8 +257,11 @@ def test_shop_payout_waits_while_payouts_are_paused(funded_shop: ShopWithFunds) 
     assert funded_shop.books == ALL | {"fees": 6_000}
 
 
-def test_clawback_for_a_reversed_credit_is_not_the_shops_money(funded_shop: ShopWithFunds) -> None:
-    """The bank has that money already; to pay it out would take other sellers' money."""
+def test_clawback_for_a_reversed_credit_is_not_payable_to_the_shop(funded_shop: ShopWithFunds) -> None:
+    """
+    The bank has already taken the reversed amount back, so paying the clawback to the shop would
+    spend other sellers' money.
+    """
     order = funded_shop.harness.released_order(funded_shop.shop, splits={"s-2": 20_000})
     funded_shop.harness.send_bank_events(bank_debited(debit_data(order)))
     assert funded_shop.books == {"fees": 10_000, "recovered": 25_000}
@@ -272,7 +275,9 @@ def undo(funded_shop: ShopWithFunds, name: str) -> Ran:
     )
 
 
-def test_paid_out_clawback_is_undone_only_once_it_is_covered_again(funded_shop: ShopWithFunds) -> None:
+def test_clawback_paid_out_to_the_shop_can_be_undone_only_when_cash_covers_it_again(
+    funded_shop: ShopWithFunds,
+) -> None:
     for source, amount in (("recovered", 5_000), ("fees", 10_000)):
         funded_shop.proposes(amount, source=source, reference=source)
         assert funded_shop.approves(source).exit_code == 0
@@ -299,7 +304,9 @@ def test_sellers_unpaid_debt_cannot_be_paid_out(funded_shop: ShopWithFunds) -> N
     )
 
 
-def test_unconfirmed_released_order_reduces_the_payable_fees(funded_shop: ShopWithFunds) -> None:
+def test_order_released_before_its_bank_credit_reduces_the_shops_payable_fees(
+    funded_shop: ShopWithFunds,
+) -> None:
     funded_shop.harness.execute(
         "UPDATE shops SET funding = 'announced' WHERE shop_id = :s", s=funded_shop.shop
     )

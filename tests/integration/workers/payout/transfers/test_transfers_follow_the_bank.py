@@ -188,8 +188,13 @@ def test_repeated_final_bank_status_is_booked_and_counted_once(pay_out: PayOut) 
     assert _counted("settled") == before + 1
 
 
-def test_two_workers_with_different_final_statuses_book_one(make_harness: OpenHarness) -> None:
-    """No bank should report both; if one does, only one status is booked."""
+def test_concurrent_workers_given_conflicting_final_bank_statuses_emit_only_one_outcome(
+    make_harness: OpenHarness,
+) -> None:
+    """
+    A bank should never report one transfer as both settled and rejected. If it does, only one of
+    the two statuses is booked.
+    """
     harness = make_harness(ScriptedBank(submit=[PENDING], find=[SETTLED, REJECTED]))
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
@@ -203,7 +208,10 @@ def test_two_workers_with_different_final_statuses_book_one(make_harness: OpenHa
 
 
 def test_contradicting_final_status_moves_nothing_and_is_reported(pay_out: PayOut) -> None:
-    """The seller's balance is restored, so operators must be alerted if the transfer was paid anyway."""
+    """
+    The bank first rejects the transfer and then reports it as returned, which implies that it was
+    paid. The seller's balance is already restored, so operators are only alerted.
+    """
     payout = pay_out(ScriptedBank(submit=[REJECTED]))
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
     with capture_logs() as logged:
@@ -255,7 +263,10 @@ def test_return_of_an_unknown_transfer_does_not_block_later_returns(pay_out: Pay
 
 
 def test_return_is_booked_although_the_feed_cursor_was_tampered_with(pay_out: PayOut) -> None:
-    """The database's owner can change the cursor, but cannot forge its MAC."""
+    """
+    The database owner can move the cursor of the bank's returns feed but cannot forge its MAC, so
+    the change is detected and the skipped return is still read.
+    """
     payout = pay_out(ScriptedBank())
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
     payout.harness.execute("""

@@ -74,7 +74,7 @@ def review(harness, platform, withdrawal_id, verdict=ApproveWithdrawal):
 
 
 def test_unverified_sellers_withdrawal_is_rejected_while_sales_continue(harness, platform):
-    """The password is checked before the verification."""
+    """A wrong password is reported as such, even if the seller is also unverified."""
     seller = harness.a_seller(platform, available=10_000)
     unverify(harness, platform, seller)
     assert withdraw(harness, platform, seller, 100) == [ACCEPTED], "the shop does not require it yet"
@@ -108,7 +108,7 @@ def test_a_verdict_between_acceptance_and_submission_holds_the_transfer(harness,
 
 
 @pytest.mark.parametrize("is_accepted", [False, True])
-def test_negative_verdict_in_a_backlog_stops_a_later_payout(harness, platform, is_accepted):
+def test_unverification_still_in_a_backlog_stops_the_sellers_later_payout(harness, platform, is_accepted):
     seller = a_verified_seller(harness, platform)
     request = platform.withdraws(seller, 1_000, withdrawal_id="w")
     submissions = accept_only(harness, request) if is_accepted else []
@@ -135,8 +135,11 @@ def test_verdict_that_fails_processing_holds_only_its_sellers_transfer(harness, 
     assert paid(harness) == [2_000]
 
 
-def test_long_queued_submission_waits_for_verdicts_that_arrived_meanwhile(harness, platform):
-    """After an outage of the payout worker, the command and the verdict are both waiting in their queues."""
+def test_transfer_is_not_submitted_until_the_queue_of_verification_verdicts_catches_up(harness, platform):
+    """
+    After an outage of the payout worker, a verdict that unverifies the seller may still be queued
+    when the command to submit the transfer is handled.
+    """
     seller = a_verified_seller(harness, platform)
     submissions = accept_only(harness, platform.withdraws(seller, 1_000))
     harness.execute("UPDATE transfers SET created_at = created_at - interval '1 hour'")
@@ -150,7 +153,7 @@ def test_long_queued_submission_waits_for_verdicts_that_arrived_meanwhile(harnes
     assert paid(harness) == [1_000]
 
 
-def test_a_verdict_waits_for_a_submission_in_progress(harness, platform):
+def test_unverification_during_a_submission_does_not_stop_that_transfer(harness, platform):
     seller = a_verified_seller(harness, platform)
     submissions = accept_only(harness, platform.withdraws(seller, 1_000))
     verdict = platform.verdict(seller, "unverified", decided_at=ago(1))
@@ -164,7 +167,9 @@ def test_a_verdict_waits_for_a_submission_in_progress(harness, platform):
     assert paid(harness) == [1_000]
 
 
-def test_expired_verification_stops_payouts_but_not_replayed_withdrawals(harness, platform):
+def test_withdrawal_replayed_after_verification_expired_is_accepted_but_unpaid_until_renewal(
+    harness, platform
+):
     seller = a_verified_seller(harness, platform, valid_until=ago(10))
     assert withdraw(harness, platform, seller) == [NOT_VERIFIED]
     harness.execute(
@@ -247,7 +252,7 @@ def test_verifying_lifts_no_freeze_and_unfreezing_verifies_nobody(harness, platf
     assert paid(harness) == [1_000]
 
 
-def test_an_account_in_another_name_is_reviewed_once(harness, platform):
+def test_account_not_in_the_verified_name_needs_review_until_one_withdrawal_is_approved(harness, platform):
     seller = a_verified_seller(harness, platform, name="Eve Stranger")
     assert withdraw(harness, platform, seller, 100, withdrawal_id="w-1") == [UNDER_REVIEW]
     assert why(harness, platform, "w-1") == "under_review"
@@ -267,7 +272,9 @@ def test_an_account_in_another_name_is_reviewed_once(harness, platform):
     assert paid(harness) == [200, 300, 400, 500]
 
 
-def test_limit_review_covers_a_name_mismatch_only_if_it_was_shown(harness, platform):
+def test_approving_an_over_limit_withdrawal_clears_a_name_mismatch_only_if_reviewers_saw_it(
+    harness, platform
+):
     seller = a_verified_seller(harness, platform)
     set_limits(harness, platform.shop, seller, per_withdrawal=500)
     assert withdraw(harness, platform, seller, 600, withdrawal_id="w-1") == [OVER_LIMIT]
@@ -282,7 +289,7 @@ def test_limit_review_covers_a_name_mismatch_only_if_it_was_shown(harness, platf
     assert withdraw(harness, platform, seller, 200) == [ACCEPTED]
 
 
-def test_a_verdict_without_a_name_matches_no_account(harness, platform):
+def test_seller_verified_without_a_name_needs_review_for_the_first_withdrawal(harness, platform):
     require(harness, platform)
     seller = harness.a_seller(platform, available=10_000)
     run(harness, VerifySeller(shop=platform.shop, seller=seller, reference="r", why="x"))
@@ -310,7 +317,7 @@ def test_waiting_transfer_fails_when_the_verified_name_changes(make_harness):
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_operators_pay_out_only_a_verified_seller_and_see_a_mismatch(harness, platform):
+def test_operator_payout_needs_a_verified_seller_and_warns_of_a_name_mismatch(harness, platform):
     seller = a_verified_seller(harness, platform)
     harness.execute("UPDATE shops SET closing_since = now() WHERE shop_id = :shop", shop=platform.shop)
 

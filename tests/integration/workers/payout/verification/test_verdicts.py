@@ -107,7 +107,9 @@ def test_an_invalid_verdict_is_rejected_and_changes_nothing(harness, platform, c
     assert harness.value("SELECT count(*) FROM seller_verdicts WHERE shop_id = :s", s=platform.shop) == 0
 
 
-def test_a_backlog_does_not_make_a_future_date_acceptable(harness, platform):
+def test_verdict_dated_long_after_its_message_was_signed_is_rejected_even_if_processed_late(
+    harness, platform
+):
     on_time = platform.verdict("s-1", decided_at=ahead(280))
     late = platform.verdict("s-1", decided_at=ahead(0))
     late = structs.replace(
@@ -133,7 +135,7 @@ def test_only_a_positive_verdict_needs_a_name_and_an_active_shop(harness):
     assert answers == ["shop_suspended", "invalid_data", None]
 
 
-def test_a_shops_other_keys_cannot_use_up_the_id_of_a_verdict(harness, platform):
+def test_verdict_is_accepted_even_if_an_enrolment_used_the_same_event_id(harness, platform):
     require(harness, platform)
     harness.send_seller_requests(platform.enrols("s-1", event_id="e-1"))
     [answer] = harness.send_seller_requests(platform.verdict("s-1", event_id="e-1"))

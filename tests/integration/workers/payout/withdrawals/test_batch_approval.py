@@ -77,7 +77,7 @@ AT_ANY_TIME = (seller_limit, name_mismatch, account_refused, rejection_proposed,
         *((cause, "after") for cause in (*AT_ANY_TIME, not_verified, debt, password_changed)),
     ],
 )
-def test_batch_skips_a_withdrawal_with_another_cause_and_reports_why(shop, cause, when):
+def test_batch_skips_a_withdrawal_held_by_more_than_the_shops_limit_and_reports_why(shop, cause, when):
     shop.withdraw(shop.seller(), 3_000)
     seller = shop.seller()
     if when == "before":
@@ -134,7 +134,7 @@ def test_batch_skips_a_refused_account_written_in_another_format(shop):
     assert shop.paid() == [3_000]
 
 
-def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
+def test_batch_skips_a_seller_with_a_proposed_rejection_even_after_one_operator_approves(shop):
     name = shop.withdraw(seller := shop.seller())
     other = shop.withdraw(seller, 2_000)
     shop.review(RejectWithdrawal, name, "cy")
@@ -174,7 +174,7 @@ def test_withdrawals_still_need_approval_and_cooling_off_after_a_limit_is_lifted
     assert shop.paid() == [3_000, 6_000]
 
 
-def test_shared_accounts_are_found_in_any_format_and_outside_the_batch(shop):
+def test_batch_lists_sellers_sharing_an_account_in_any_format_even_outside_the_batch(shop):
     lookalike = NATIONAL | {"account_number": "11115432"}
     for destination in (STRANGERS, NATIONAL, lookalike, STRANGERS):
         shop.send(shop.platform.enrols(shop.seller(), destination_id="d-2", destination=destination))
@@ -219,8 +219,8 @@ def test_batch_waits_while_the_shop_is_suspended(shop):
         shop.batch()
 
 
-def test_batch_after_a_restore_waits_only_for_the_replay(shop):
-    """It does not wait for payouts to resume."""
+def test_batch_approval_after_a_restore_is_refused_until_the_replay_has_ended(shop):
+    """Operators can approve the batch while payouts are still stopped. Nothing is paid yet."""
     harness = shop.harness
     shop.withdraw(shop.seller())
     with harness.engine.begin() as connection:

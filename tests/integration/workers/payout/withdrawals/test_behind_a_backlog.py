@@ -144,7 +144,9 @@ def test_a_withdrawal_waits_for_an_earlier_enrolment(harness, platform):
     ],
     indirect=["earlier"],
 )
-def test_a_withdrawal_waits_for_an_earlier_event(harness, platform, seller, earlier, reason):
+def test_queued_password_change_account_removal_or_debit_rejects_a_later_withdrawal(
+    harness, platform, seller, earlier, reason
+):
     queue, process = earlier
     with harness.backlog(queue):
         harness.seller_withdraws(platform.withdraws(seller, 4_000))
@@ -163,7 +165,9 @@ def test_a_withdrawal_waits_for_an_earlier_event(harness, platform, seller, earl
     ],
     indirect=["earlier"],
 )
-def test_end_of_a_cooling_off_waits_for_an_earlier_event(harness, platform, seller, earlier, answer):
+def test_queued_password_change_account_removal_or_debit_stops_a_cooled_off_withdrawal(
+    harness, platform, seller, earlier, answer
+):
     queue, process = earlier
     cool_off(harness, platform, seller, 4_000)
     with harness.backlog(queue):
@@ -226,7 +230,7 @@ def an_approved_withdrawal(harness, platform, seller, review):
     [("removal", "destination_removed", 10_000), ("debit", "insufficient_funds", 0)],
     indirect=["earlier"],
 )
-def test_approved_withdrawal_waits_for_an_event_from_before_the_approval(
+def test_queued_account_removal_or_debit_fails_a_withdrawal_that_was_approved_later(
     harness, platform, seller, review, *, earlier, reason, available
 ):
     queue, process = earlier
@@ -332,7 +336,9 @@ def recover(harness, event):
 
 
 @pytest.mark.parametrize("other_sales", [0, 9_000], ids=["debit", "credit"])
-def test_withdrawal_waits_for_the_failed_bank_entry_of_a_chargeback_report(harness, other_sales):
+def test_withdrawal_waits_while_the_bank_entry_of_a_settlement_with_a_chargeback_is_retried(
+    harness, other_sales
+):
     shop, platform, order = a_card_seller(harness)
     shop.settle(line("payment", order))
     shop.release(order)
@@ -350,7 +356,7 @@ def test_withdrawal_waits_for_the_failed_bank_entry_of_a_chargeback_report(harne
     assert money(harness, platform, "s-1") == (6_000, 0)
 
 
-def test_a_failed_reversal_of_a_settlements_credit_blocks_its_orders(harness):
+def test_settlements_orders_are_not_released_while_the_reversal_of_its_credit_is_retried(harness):
     shop, platform, order = a_card_seller(harness)
     settlement_id = shop.report(line("payment", order))
     shop.entry(10_000, settlement_id)

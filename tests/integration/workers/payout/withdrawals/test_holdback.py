@@ -108,7 +108,7 @@ def test_a_seller_can_withdraw_exactly_the_balance_less_the_holdback(harness, of
         assert money(harness, platform, seller)[0] == max(balance, 0)
 
 
-def test_holdback_covers_a_releases_net_amount_for_exactly_its_days(harness):
+def test_percentage_holdback_applies_to_each_net_release_for_exactly_the_configured_days(harness):
     shop = harness.a_shop(fee_bps=1_000)
     set_terms(harness, shop, PayoutTerms(holdback_minor=5, share=Share(1_000, 30)))
     set_terms(harness, shop, PayoutTerms(holdback_minor=9_999), currency="EUR")
@@ -144,7 +144,7 @@ def test_concurrent_withdrawals_leave_the_holdback(harness, platform):
     assert money(harness, platform, seller)[0] == 400
 
 
-def test_a_closing_shop_has_no_minimum_but_keeps_its_holdback(harness, platform):
+def test_closing_shop_waives_the_minimum_withdrawal_but_not_the_holdback(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
     set_terms(harness, platform.shop, PayoutTerms(minimum_minor=500, holdback_minor=900))
     assert withdraw(harness, platform, seller, 100) == BELOW_MINIMUM
@@ -153,7 +153,7 @@ def test_a_closing_shop_has_no_minimum_but_keeps_its_holdback(harness, platform)
     assert withdraw(harness, platform, seller, 100) == ACCEPTED
 
 
-def test_operator_payout_leaves_the_holdback_in_force_at_approval(harness, platform):
+def test_operator_payout_withholds_the_holdback_that_applies_at_the_time_of_approval(harness, platform):
     payee = Payee(platform.shop, harness.a_seller(platform, available=1_000), "d-1")
     close(harness, platform.shop)
 
@@ -174,7 +174,7 @@ def test_operator_payout_leaves_the_holdback_in_force_at_approval(harness, platf
         propose()
 
 
-def test_replay_treats_held_back_money_as_missing_and_releases_holds(harness, platform):
+def test_replay_does_not_count_the_holdback_as_money_that_covers_a_withdrawal(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
     set_terms(harness, platform.shop, PayoutTerms(share=Share(1_000, 30)))
     harness.send_orders(order_paid(platform.shop, order_data(splits={seller: 500})))

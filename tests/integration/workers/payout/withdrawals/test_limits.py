@@ -88,7 +88,7 @@ def test_shop_limit_applies_to_the_total_of_its_own_sellers(
 def test_concurrent_withdrawals_cannot_exceed_a_sellers_limit(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Six start before any can finish, and three of them fit the limit."""
+    """Six withdrawals are checked at the same time, and the daily limit allows three of them."""
     seller = harness.a_seller(platform, available=10_000)
     set_limits(harness, platform.shop, seller, per_day=3_000)
     harness.book_withdrawals(*[platform.withdraws(seller, 1_000) for _ in range(6)])

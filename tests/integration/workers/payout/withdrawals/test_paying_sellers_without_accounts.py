@@ -31,7 +31,9 @@ def add(cli, platform, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("seller_is", ["not enrolled", "without accounts", "erased"])
-def test_seller_is_paid_to_the_account_that_the_notice_shows(cli, harness, platform, add, seller_is):
+def test_closing_shops_seller_without_an_account_is_paid_to_one_that_operators_add(
+    cli, harness, platform, add, seller_is
+):
     shop = platform.shop
     seller = "s-1" if seller_is == "not enrolled" else harness.a_seller(platform)
     if seller_is == "erased":

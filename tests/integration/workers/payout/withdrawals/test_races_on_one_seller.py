@@ -22,7 +22,10 @@ def harness(make_harness: Callable[[ScriptedBank], Harness]) -> Harness:
 def test_concurrent_timers_credits_and_withdrawals_move_each_cent_once(
     harness: Harness, attempt: int
 ) -> None:
-    """The seller has one due but unfunded hold, and enough money for two withdrawals."""
+    """
+    The seller's balance covers two withdrawals. A third is covered only if the concurrent credit
+    and timer release the seller's due hold in time.
+    """
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=2 * AMOUNT + 50)

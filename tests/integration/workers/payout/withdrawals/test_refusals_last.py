@@ -85,7 +85,7 @@ def seller(harness, platform):
 
 
 @pytest.mark.parametrize(("finalized", "reason"), [(True, "payout_rejected"), (False, "payout_failed")])
-def test_a_rejected_run_ends_its_schedule(harness, platform, seller, finalized, reason):
+def test_rejecting_a_scheduled_payout_ends_its_schedule(harness, platform, seller, finalized, reason):
     seller.sends(platform.sets_schedule(seller.id))
     run = a_run(platform.shop, seller.id, 10_000)
     assert withdrawal_answers(harness.seller_withdraws(run)) == [OVER_LIMIT]
@@ -123,7 +123,7 @@ def test_rejected_account_number_needs_review_until_one_payout_is_approved(
     assert seller.paid() == [200, 300, 400]
 
 
-def test_account_refusal_survives_approval_of_another_account_and_spares_other_sellers(
+def test_rejected_account_still_needs_review_after_another_is_approved_but_only_for_its_seller(
     harness, platform, seller
 ):
     seller.adds("d-2", STRANGERS)
@@ -182,7 +182,7 @@ def test_replayed_withdrawal_to_a_refused_account_goes_to_review(harness, seller
 
 
 @pytest.mark.parametrize(("verdict", "paid"), [(ApproveWithdrawal, [200]), (RejectWithdrawal, [])])
-def test_rejection_repeated_after_a_restore_holds_withdrawals_accepted_by_the_replay(
+def test_rejection_repeated_after_a_restore_sends_the_accounts_replayed_withdrawals_to_review(
     harness, platform, seller, verdict, paid
 ):
     seller.withdraws("w-1", 5_000)

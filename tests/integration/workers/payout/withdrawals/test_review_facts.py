@@ -33,7 +33,9 @@ def is_mistake_noticed(harness: Harness, payout_id: Any, column: str) -> bool | 
     return False if any(mistakes) else None
 
 
-def test_a_mistyped_column_is_an_error(harness: Harness, platform: SellersPlatform) -> None:
+def test_reading_review_facts_fails_if_the_query_misspells_a_column(
+    harness: Harness, platform: SellersPlatform
+) -> None:
     seller, _ = a_cooling_withdrawal(harness, platform)
     payout_id = payout_of(harness, seller)
 

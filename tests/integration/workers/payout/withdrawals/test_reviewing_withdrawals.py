@@ -123,7 +123,10 @@ def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(cli, ha
 def test_two_concurrent_approvals_pay_once(
     cli: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Both start before either can finish; the second finds no pending withdrawal."""
+    """
+    Two operators give the second approval at the same time. The later one finds the withdrawal
+    already accepted.
+    """
     seller, withdrawal = an_over_limit_withdrawal(cli, harness, platform)
     decide(cli, "approve", platform, withdrawal, "ada")
     command = ApproveWithdrawal(shop=platform.shop, withdrawal=withdrawal, why="checked")

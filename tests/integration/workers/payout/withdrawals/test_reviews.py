@@ -81,7 +81,10 @@ def test_rejection_restores_the_balance_and_is_final(harness: Harness, platform:
 def test_only_one_of_concurrent_approval_and_rejection_takes_effect(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Both wait for the row lock; the second finds no pending withdrawal."""
+    """
+    The approval and the rejection wait for the same row lock. The one that gets the lock second
+    finds no pending withdrawal.
+    """
     seller = an_over_limit_withdrawal(harness, platform)
     payout_id = payout_of(harness, seller)
     harness.emitted.clear()
@@ -113,7 +116,9 @@ def test_only_one_of_concurrent_approval_and_rejection_takes_effect(
         harness.execute("UPDATE withdrawal_reviews SET verdict = 'reject' WHERE payout_id = :p", p=payout_id)
 
 
-def test_rejection_racing_the_timer_has_one_winner(harness: Harness, platform: SellersPlatform) -> None:
+def test_rejection_racing_the_cooling_off_timer_either_pays_or_restores_the_money(
+    harness: Harness, platform: SellersPlatform
+) -> None:
     """The operators and the worker both wait for the row lock; only one of them moves the money."""
     seller, _ = a_cooling_withdrawal(harness, platform)
     payout_id = payout_of(harness, seller)
@@ -146,7 +151,7 @@ def test_rejection_racing_the_timer_has_one_winner(harness: Harness, platform: S
     assert money(harness, platform, seller) == expected[answer]
 
 
-def test_over_limit_after_a_change_waits_for_review_then_cooling_off(
+def test_over_limit_withdrawal_after_a_password_change_needs_review_and_then_cooling_off(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -183,7 +188,7 @@ def test_withdrawal_with_a_proposed_rejection_does_not_continue_automatically(
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_database_refuses_a_review_by_the_same_operator_twice(harness: Harness) -> None:
+def test_database_refuses_a_review_whose_two_operators_are_the_same_person(harness: Harness) -> None:
     """A constraint enforces dual control, even for a review that bypasses the commands."""
     with pytest.raises(IntegrityError, match="two_names"):
         harness.execute(

@@ -150,7 +150,7 @@ def test_destination_removal_rejects_only_its_own_pending_withdrawals(harness, p
     assert money(harness, platform, seller) == (9_000, 1_000)
 
 
-def test_removal_is_refused_without_password_seller_or_destination(harness, platform):
+def test_destination_removal_with_a_wrong_password_seller_or_destination_is_refused(harness, platform):
     seller = rob(harness, platform)
     for request, reason in (
         (platform.removes_destination(seller, "thief", password=WRONG_PASSWORD), "wrong_password"),
@@ -200,7 +200,7 @@ def test_operator_removing_a_destination_fails_its_unsent_transfer(harness, plat
     assert list(compare_transfers(known, [])) == [], "recovery does not expect it at the bank"
 
 
-def test_transfer_that_the_bank_never_received_is_not_resubmitted(make_harness):
+def test_transfer_the_bank_never_received_is_not_resubmitted_after_its_destination_is_removed(make_harness):
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[NEVER_SEEN]))
     platform = harness.platform(harness.a_shop())
     seller = rob(harness, platform)

@@ -175,7 +175,9 @@ RECOVERY = ("promote", "detect", "begin_replay", "end_replay")
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("released_after", RECOVERY)
-def test_paid_withdrawal_waits_for_a_hold_that_fell_due_later(failover, kind, released_after):
+def test_withdrawal_paid_before_a_failover_is_accepted_once_a_later_hold_is_released(
+    failover, kind, released_after
+):
     failover.has_due_hold(10_77)
     request = failover.has_undecided(kind, 14_30, is_paid=True)
     failover.has_due_hold(41_71)
@@ -188,7 +190,9 @@ def test_paid_withdrawal_waits_for_a_hold_that_fell_due_later(failover, kind, re
 
 
 @pytest.mark.parametrize(("amount", "answer"), [(50_00, ACCEPTED), (60_00, REJECTED)])
-def test_withdrawal_unknown_to_the_bank_is_decided_after_the_releases(failover, amount, answer):
+def test_withdrawal_unknown_to_the_bank_is_decided_only_after_due_holds_are_released(
+    failover, amount, answer
+):
     request = failover.has_undecided("waiting", amount, is_paid=False)
     failover.has_due_hold(50_00)
     failover.has_due_hold(50_00, is_funded=False)
@@ -216,7 +220,7 @@ def test_only_the_request_that_the_bank_paid_is_accepted(failover, kind, steps, 
     assert failover.available() == held - 50_00
 
 
-def test_two_paid_withdrawals_both_wait_for_their_money(failover):
+def test_two_withdrawals_paid_before_a_failover_are_accepted_once_their_holds_are_released(failover):
     first = failover.has_undecided("waiting", 50_00, is_paid=True)
     failover.has_due_hold(50_00)
     failover.has_due_hold(30_00)
@@ -260,7 +264,7 @@ def test_unanswered_bank_query_leaves_the_withdrawal_undecided(failover):
     assert failover.answers(request) == ACCEPTED
 
 
-def test_failover_without_data_loss_delays_a_rejection_only_until_the_check(harness, failover):
+def test_rejection_after_a_failover_waits_only_until_data_loss_is_ruled_out(harness, failover):
     request = failover.has_undecided("waiting", 50_00, is_paid=False)
     failover.go("promote")
     assert failover.answers(request) == []
@@ -288,7 +292,9 @@ def refund(harness, failover, sold):
 
 @pytest.mark.parametrize("is_replayed", [False, True])
 @pytest.mark.parametrize("released_after", RECOVERY)
-def test_a_deferred_refund_waits_for_the_releases(harness, failover, refund, released_after, is_replayed):
+def test_refund_deferred_at_a_failover_is_accepted_once_the_due_hold_is_released(
+    harness, failover, refund, released_after, is_replayed
+):
     failover.has_due_hold(50_00)
     for step in RECOVERY:
         for action in (step, "release") if step == released_after else (step,):
@@ -313,7 +319,9 @@ def test_a_refund_that_was_rejected_and_sent_again_is_paid_once(harness, failove
 
 
 @pytest.mark.parametrize("is_paid", [False, True])
-def test_only_a_paid_withdrawal_overtakes_a_waiting_refund(harness, failover, refund, is_paid):
+def test_withdrawal_is_funded_before_a_waiting_refund_only_if_the_bank_already_paid_it(
+    harness, failover, refund, is_paid
+):
     failover.has_due_hold(50_00)
     failover.go(*RECOVERY[:3])
     harness.send_buyer_requests(refund)

@@ -13,7 +13,7 @@ def count_statements(harness, platform, sellers):
     return sum(len(transaction) for transaction in transcript.transactions)
 
 
-def test_eight_withdrawals_take_as_many_statements_as_one(harness, platform):
+def test_batch_of_eight_withdrawals_runs_as_many_sql_statements_as_one_withdrawal(harness, platform):
     sellers = [harness.a_seller(platform, available=1_000) for _ in range(8)]
     eight, single = (count_statements(harness, platform, batch) for batch in (sellers, sellers[:1]))
     # The key cache can expire at any moment. Here it does so in the middle of the booking transaction.
@@ -21,7 +21,7 @@ def test_eight_withdrawals_take_as_many_statements_as_one(harness, platform):
     assert eight == single == count_statements(harness, platform, sellers) > 0
 
 
-def test_a_passkey_adds_no_statement(harness, platform):
+def test_passkey_adds_no_sql_statement_to_a_withdrawal(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
     without = count_statements(harness, platform, [seller])
     harness.execute("UPDATE shops SET require_passkey = true WHERE shop_id = :shop", shop=platform.shop)

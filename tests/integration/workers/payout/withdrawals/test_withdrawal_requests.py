@@ -92,7 +92,7 @@ def test_unknown_sellers_and_destinations_are_refused_without_a_password_check(
     assert failures(harness, platform, seller) == 0
 
 
-def test_mismatching_encrypted_part_is_refused_with_the_fields_name(
+def test_withdrawal_whose_encrypted_part_differs_is_refused_with_the_differing_fields_name(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     """A password encrypted for one request is valid for no other."""

@@ -93,7 +93,7 @@ class Month:
         ]
 
 
-def test_a_statement_that_arrives_after_the_period_counts_in_it(cli, harness, at):
+def test_entry_of_a_late_bank_statement_counts_in_the_period_of_its_bank_day(cli, harness, at):
     month = Month(cli, harness, "EUR")
     order = month.shop.order(10_000)
     unpaid = {"incoming": 100, "held": -100}
@@ -112,7 +112,7 @@ def test_a_statement_that_arrives_after_the_period_counts_in_it(cli, harness, at
     assert cli("report", "trial-balance", "--bank-day", str(LAST), "--as-of", str(LAST)).exit_code == 2
 
 
-def test_later_matches_do_not_change_a_final_period(cli, harness, at):
+def test_matching_or_unmatching_credits_later_does_not_change_a_final_periods_reports(cli, harness, at):
     month = Month(cli, harness, "GBP")
     shop = month.shop
     wrong, late, first, other = (shop.order(amount) for amount in (1_000, 2_000, 3_000, 4_000))
@@ -135,7 +135,7 @@ def test_later_matches_do_not_change_a_final_period(cli, harness, at):
     assert {row["bank_day"] for row in month.rows("journal", "--from", FIRST)} == {str(LAST)}
 
 
-def test_transfers_count_when_the_bank_debits_them(cli, make_harness, at):
+def test_payouts_and_refunds_count_in_the_period_in_which_the_bank_debits_them(cli, make_harness, at):
     bank = ScriptedBank(submit=[SETTLED, PENDING, SETTLED, SETTLED])
     month = Month(cli, make_harness(bank), "USD")
     shop = month.shop
@@ -171,7 +171,7 @@ def test_transfers_count_when_the_bank_debits_them(cli, make_harness, at):
     assert named == {f"sim/{entry}" for entry in entries}
 
 
-def test_an_intraday_entry_waits_for_the_statement_that_dates_it(cli, harness, at):
+def test_period_stays_provisional_until_a_bank_statement_dates_its_intraday_entry(cli, harness, at):
     month = Month(cli, harness, "CHF")
     order = month.shop.order(10_000)
     at(LAST, 23)
@@ -191,7 +191,7 @@ def commission(holdfast, shop):
     return balances((row for row in rows if row["order_id"]), by="seller")
 
 
-def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(cli, harness, at):
+def test_chargebacks_can_be_shown_net_and_winning_them_later_changes_no_earlier_period(cli, harness, at):
     shop = CardShop(harness, fee_bps=1_000)
     held = shop.order(10_000)
     released = shop.order(10_000)
@@ -222,7 +222,7 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(cli, harness,
     assert named["held_taken_back"] == named["part_released"] == held["order_id"]
 
 
-def test_journal_names_a_returned_fees_seller_and_a_credits_reason(cli, harness):
+def test_journal_shows_the_seller_of_a_returned_fee_and_the_reason_for_a_seller_credit(cli, harness):
     shop = CardShop(harness, fee_bps=1_000, refund_days=14)
     order = shop.order(6_000)
     shop.settle(line("payment", order))
@@ -335,7 +335,7 @@ def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(cli
     assert len({row["bank_account"] for row in cash}) == 1
 
 
-def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(cli, harness, at):
+def test_later_periods_journal_with_adjustments_is_provisional_until_its_statement_arrives(cli, harness, at):
     month = Month(cli, harness, "DKK")
     first = month.shop.order(1_000)
     second = month.shop.order(2_000)
@@ -362,7 +362,7 @@ def test_adjustments_can_start_in_a_later_period_and_show_provisional_status(cli
         ("--from 0001-01-01 --to 2027-01-01", "--from must be the end of a day"),
     ],
 )
-def test_adjustments_need_whole_days(cli, period, message):
+def test_journal_with_adjustments_is_refused_unless_its_period_is_whole_days(cli, period, message):
     ran = cli("report", "journal", "--adjustments", *period.split())
     assert ran.exit_code == 2
     assert message in ran.err

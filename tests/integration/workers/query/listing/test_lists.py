@@ -85,7 +85,7 @@ def test_filter_for_open_orders_reads_no_finished_orders(long_past: Engine, want
         assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
 
 
-def test_remaining_balance_of_a_shop_reads_no_finished_orders(long_past: Engine) -> None:
+def test_finding_a_shops_remaining_balance_reads_no_finished_orders(long_past: Engine) -> None:
     with long_past.connect() as connection:
         shop = connection.scalar(text("SELECT shop_id FROM shops"))
         connection.execute(

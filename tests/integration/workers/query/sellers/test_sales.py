@@ -192,7 +192,7 @@ def provider_refunds(shop, seller):
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("story", RETURNS)
 def test_provider_refunds_count_as_refunds_and_chargebacks_as_clawbacks(cards, story):
-    """The result is the same for every order of the events."""
+    """The totals are the same in whatever sequence the release, refunds and chargebacks arrive."""
     periods = Periods(cards)
     sellers = []
     for steps in permutations([*story.split(), "release"]):
@@ -252,7 +252,7 @@ def test_earlier_refund_stays_a_refund_when_a_chargeback_follows(cards):
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_provider_refund_before_finalization_is_reported_and_reversed_as_a_clawback(
+def test_provider_refund_before_the_upgrade_is_finalized_counts_and_reverses_as_a_clawback(
     harness, cards, is_released
 ):
     periods = Periods(cards)
@@ -318,7 +318,7 @@ def test_manually_resolved_capture_counts_in_the_period_of_its_resolution(cards,
     assert {line["order_id"] for line in january if line["kind"] == "line_claimed"} == {order["order_id"]}
 
 
-def test_line_resolved_twice_keeps_its_order_id_in_each_closed_period(harness, cards):
+def test_reassigning_a_report_entry_to_another_order_changes_no_closed_periods_journal(harness, cards):
     periods = Periods(cards)
     first = cards.order(100_00)
     second = cards.order(40_00)
@@ -369,7 +369,7 @@ def test_refund_deducted_from_the_buyers_transfer_is_excluded_from_gross_sales(t
 
 
 @pytest.mark.parametrize("parts", [[100_00], [60_00, 40_00]])
-def test_refunded_order_is_a_sale_once_paid_even_after_a_recall(transfers, parts):
+def test_order_refunded_before_payment_counts_as_one_sale_even_if_recalled_and_paid_again(transfers, parts):
     periods = Periods(transfers)
     order = transfers.order(100_00)
     refund(transfers, order, 100_00)
@@ -421,7 +421,7 @@ def test_carried_over_balance_is_reported_separately_in_its_own_period(transfers
     assert periods.close() == {"clawbacks": 5_00, "net": -5_00}
 
 
-def test_full_price_commission_is_returned_on_chargeback_and_restored_on_reversal(harness):
+def test_commission_of_100_percent_is_returned_on_chargeback_and_restored_on_reversal(harness):
     shop = CardShop(harness, fee_bps=10_000)
     periods = Periods(shop)
     order = paid(shop)

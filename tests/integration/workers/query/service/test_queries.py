@@ -32,8 +32,8 @@ def _now(harness: Harness) -> str:
     return str(harness.value("SELECT clock_timestamp()").isoformat())
 
 
-def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
-    """After a release, a withdrawal, a chargeback and a debt, the statement adds up to the balance."""
+def test_sellers_statement_adds_up_to_the_current_and_past_balances(harness: Harness) -> None:
+    """The statement covers a release, a withdrawal and a chargeback that leaves the seller in debt."""
     shop = harness.a_shop(fee_bps=100)
     platform = harness.platform(shop)
     tools = query_tools(harness)
@@ -154,7 +154,10 @@ def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
 
 
 def test_batched_queries_share_sql_statements_but_get_their_own_answers(harness: Harness) -> None:
-    """Two shops use the same seller id and order id."""
+    """
+    Two shops use the same seller id and order id, so a mix-up would give one shop the other's
+    amounts.
+    """
     amounts = {harness.a_shop(): 100, harness.a_shop(): 200}
     tools = query_tools(harness)
     for shop, amount in amounts.items():
@@ -265,7 +268,10 @@ def test_one_query_scans_a_limited_number_of_events_however_few_match(
 def test_repeated_query_gets_the_same_answer_for_a_week(
     harness: Harness,
 ) -> None:
-    """That holds for a suspended shop too. A new query gets a new answer, and one over quota is rejected."""
+    """
+    Even a suspended shop gets the stored answer again. A query with a new event id gets a new
+    answer, and queries over the quota are rejected.
+    """
     shop = harness.a_shop(state="suspended")
     tools = query_tools(harness, per_minute=3)
     question = {"request_id": "q-1", "order_id": "none", "event_id": fresh("e")}

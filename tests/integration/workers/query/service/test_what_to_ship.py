@@ -75,14 +75,14 @@ def test_refunds_before_funding_lower_the_amount_to_ship_once(shop, kept):
     assert kept(shop, order) == [0, 0]
 
 
-def test_suspended_shops_pending_notice_lowers_the_amount_to_ship(shop, kept):
+def test_suspended_shops_unapplied_chargeback_notice_lowers_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
     shop.notify(order, "dp", "dispute lost", 6_000, shares=A)
     assert kept(shop, order) == [0, 4_000]
 
 
-def test_pending_notice_never_raises_the_amount_to_ship(shop, kept):
+def test_unapplied_card_refund_notice_never_raises_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.notify(order, "re", "refund refunded", 6_000, shares=A)
     shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
@@ -92,7 +92,7 @@ def test_pending_notice_never_raises_the_amount_to_ship(shop, kept):
     assert kept(shop, order) == [0, 4_000]
 
 
-def test_assigned_card_loss_counts_once_before_and_after_its_settlement(shop, kept):
+def test_chargeback_assigned_to_a_seller_lowers_the_amount_to_ship_only_once(shop, kept):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.notify(order, "dp_1", "dispute lost", 2_000)
@@ -103,7 +103,7 @@ def test_assigned_card_loss_counts_once_before_and_after_its_settlement(shop, ke
     assert kept(shop, order) == [4_000, 0]
 
 
-def test_dispute_resolution_does_not_hide_another_sellers_refund(shop, kept):
+def test_resolved_dispute_and_another_sellers_card_refund_both_lower_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["a"]))
     resolution = {"dispute_id": "d-1", "refunds": [{"seller_id": "a", "amount": 1_000}]}
@@ -112,7 +112,7 @@ def test_dispute_resolution_does_not_hide_another_sellers_refund(shop, kept):
     assert kept(shop, order) == [5_000, 0]
 
 
-def test_buyers_dispute_stops_shipping_its_part_alongside_a_card_refund(shop, kept):
+def test_disputed_part_does_not_ship_and_the_other_part_stays_lowered_by_a_card_refund(shop, kept):
     order = shop.order(splits=CART)
     shop.notify(order, "re", "refund refunded", 5_000, shares={"a": 3_000, "b": 2_000})
     assert kept(shop, order) == [3_000, 2_000]

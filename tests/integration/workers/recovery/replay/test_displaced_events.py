@@ -212,7 +212,9 @@ def test_conflict_already_rejected_before_the_loss_is_not_reported(market, key):
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("key", [key for key in RIVALS if key[0].startswith(("order", "withdrawal", "ref"))])
 @pytest.mark.parametrize("is_first_lost", [False, True])
-def test_a_newer_repeat_of_the_first_request_displaces_nothing(market, key, is_first_lost):
+def test_repeating_the_first_of_two_conflicting_requests_is_not_reported_as_displacement(
+    market, key, is_first_lost
+):
     first, second = RIVALS[key](market)
     repeat = with_id(first, fresh("e"))
     if key[0] == "withdrawal.requested":
@@ -222,7 +224,7 @@ def test_a_newer_repeat_of_the_first_request_displaces_nothing(market, key, is_f
     assert run(market, [first, second] if is_first_lost else [second], [repeat]) == []
 
 
-def test_both_events_are_named_with_their_sellers_and_amounts(market):
+def test_finding_shows_the_seller_and_amount_of_the_lost_and_the_newer_event(market):
     lost, newer = RIVALS["withdrawal.requested", "withdrawal_id"](market)
     [finding] = run(market, [lost], [newer])
     assert [str(side) for side in (finding.lost, finding.later)] == [
@@ -232,7 +234,7 @@ def test_both_events_are_named_with_their_sellers_and_amounts(market):
     ]
 
 
-def test_a_refund_that_differs_only_in_its_fee_is_named_with_it(market):
+def test_finding_shows_the_fee_if_two_refunds_differ_only_in_their_fee(market):
     order = market.held()
     lost, newer = (
         sent.refund_requested(market.shop, order, {market.a: part}, refund_id="r-1")
@@ -243,7 +245,7 @@ def test_a_refund_that_differs_only_in_its_fee_is_named_with_it(market):
     assert str(finding.later).endswith(f"100 minor units of {market.a})")
 
 
-def test_a_refund_that_only_the_restored_version_gate_rejects_is_reported(market):
+def test_lost_refund_rejected_only_because_the_restore_undid_an_upgrade_is_reported(market):
     harness = market.harness
     order = market.held()
     part = {market.a: (100, 8)}
@@ -298,7 +300,7 @@ def test_invalid_request_that_takes_a_lost_withdrawals_id_is_reported(market):
 
 
 @pytest.mark.parametrize("is_detected", [True, False])
-def test_password_change_under_a_lost_event_id_is_reported_or_undone(market, is_detected):
+def test_password_change_that_takes_a_lost_changes_event_id_is_reported_or_undone(market, is_detected):
     lost = SEALED["change"](market, event_id="e-1")
     stolen = market.platform.changes_password(market.a, old=PASSWORD, new="the thief's own", event_id="e-1")
     findings = run(market, [lost], [stolen], is_detected=is_detected)
@@ -323,8 +325,11 @@ def test_failed_request_that_is_sent_again_is_not_reported(market):
     assert run(market, lost, newer) == []
 
 
-def test_an_order_does_not_hide_a_sellers_request_with_its_event_id(market):
-    """Each scope has its own ids, so the holder of the orders key cannot block a password change."""
+def test_lost_password_change_is_replayed_even_if_a_newer_order_has_its_event_id(market):
+    """
+    Each key scope has its own event ids, so whoever holds the key for orders cannot block a
+    seller's password change.
+    """
     assert (
         run(market, [SEALED["change"](market, event_id="e-1")], [order_paid(market.shop, event_id="e-1")])
         == []
@@ -333,7 +338,7 @@ def test_an_order_does_not_hide_a_sellers_request_with_its_event_id(market):
     assert answer.data["reason"] == "wrong_password"
 
 
-def test_id_taken_by_an_event_outside_the_stream_is_reported(market):
+def test_lost_event_is_reported_if_an_event_missing_from_the_stream_took_its_id(market):
     stream = Stream(market.harness)
     lost, newer = (order_paid(market.shop, event_id="e-1") for _ in range(2))
     stream.lose(lost)
@@ -393,7 +398,7 @@ def test_only_an_authentic_lost_withdrawal_blocks_the_transfer_with_its_id(
     assert ("no valid key" in to_decision(finding, {}).remedy) == is_forged
 
 
-def test_replay_by_an_earlier_releases_relay_counts_as_unverified(market):
+def test_replay_by_a_relay_of_an_earlier_version_is_reported_as_unverified(market):
     harness = market.harness
     with replaying(harness):
         harness.execute("""
@@ -407,7 +412,10 @@ def test_replay_by_an_earlier_releases_relay_counts_as_unverified(market):
 
 
 def test_replay_starts_before_a_pending_password_change(market):
-    """Its queue's watermark has passed it, but it is decided in the right order only if it is republished."""
+    """
+    The queue's watermark has already passed the password change. The change is decided in the right
+    order only if the replay republishes it.
+    """
     harness = market.harness
     harness.execute("DELETE FROM pending_events")
     harness.book_seller_requests(SEALED["change"](market))
@@ -424,7 +432,7 @@ def test_replay_starts_before_a_pending_password_change(market):
 
 
 @pytest.mark.parametrize("status", [BankStatus.PENDING, BankStatus.SETTLED])
-def test_lost_payment_does_not_settle_a_newer_transfer_with_its_id(make_harness, status):
+def test_payout_lost_in_a_restore_does_not_settle_a_newer_transfer_with_its_id(make_harness, status):
     bank = ScriptedBank(submit=[TransferAnswer(BankStatus.REFUSED)], find=[TransferAnswer(status)])
     market = Market(harness := make_harness(bank))
     id_ = end_to_end_id_of(payout_id_of(market.shop, "w-1"))
@@ -448,7 +456,7 @@ def test_lost_payment_does_not_settle_a_newer_transfer_with_its_id(make_harness,
     harness.execute("DELETE FROM replays")
 
 
-def test_lost_refunds_debit_settles_no_newer_refund_before_replay_verification(market):
+def test_debit_of_a_lost_refund_settles_no_newer_refund_until_the_replay_is_verified(market):
     harness = market.harness
     order = market.held()
     harness.send_bank_events(sent.bank_credited(sent.credit_data(order)))
@@ -460,7 +468,7 @@ def test_lost_refunds_debit_settles_no_newer_refund_before_replay_verification(m
         assert harness.value("SELECT state FROM refunds WHERE end_to_end_id = :id", id=id_) == "ready"
 
 
-def test_every_queue_has_its_remedy():
+def test_every_replayed_queue_has_a_remedy_for_displaced_events():
     assert REMEDIES.keys() == set(AWAITED_QUEUES)
 
 
@@ -502,7 +510,7 @@ def test_displacement_after_an_undetected_loss_stops_payouts_until_reviewed(mark
 
 
 @pytest.mark.parametrize("is_honest", [False, True])
-def test_a_withheld_withdrawal_can_be_displaced_after_the_replay_has_ended(market, is_honest):
+def test_lost_withdrawal_not_republished_is_reported_if_its_id_is_taken_after_the_replay(market, is_honest):
     harness = market.harness
     stream = Stream(market.harness)
     lost, newer = RIVALS["withdrawal.requested", "withdrawal_id"](market)

@@ -15,7 +15,7 @@ ROWS_READ = """
 """
 
 
-def test_a_chunk_reads_only_its_own_inbox_rows(engine) -> None:
+def test_replay_reads_only_the_inbox_rows_of_the_events_it_looks_up(engine) -> None:
     keys = [("/shops/acme#sellers", str(number)) for number in range(-999, 1_001)]
     with engine.connect() as connection:
         connection.execute(text(FILL))
@@ -42,7 +42,7 @@ ATTEMPTS_READ = """
 """
 
 
-def test_a_window_reads_only_its_own_held_attempts(engine) -> None:
+def test_replay_reads_only_the_held_password_attempts_of_the_events_it_looks_up(engine) -> None:
     keys = [("/shops/acme#sellers", str(number)) for number in range(1, 201)]
     with engine.connect() as connection:
         connection.execute(text(HOLD))

@@ -40,7 +40,7 @@ def test_withdrawal_waits_only_if_upcoming_releases_cover_its_whole_amount(harne
 
 
 @pytest.mark.parametrize("matched_after", [1, 2])
-def test_withdrawal_waits_for_a_credit_matched_during_the_check(harness, matched_after):
+def test_withdrawal_waits_for_a_credit_that_is_matched_while_its_funds_are_checked(harness, matched_after):
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 10_000})
     # The order and its credit commit without seeing each other.
@@ -80,7 +80,10 @@ def test_withdrawal_does_not_wait_for_a_hold_over_the_exposure_limit(harness: Ha
 
 
 def test_a_withdrawal_is_not_covered_by_a_release_that_came_after_it(harness):
-    """It was rejected then, and a later refund or chargeback may have used the money."""
+    """
+    The withdrawal was rejected before the restore, and a later refund or chargeback may have used
+    the released money.
+    """
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 10_000})
     second = timedelta(seconds=1)

@@ -198,7 +198,10 @@ def site(database_url: str, make_vhost: Any, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_lost_message_processed_long_after_arrival_is_replayed(site: Site) -> None:
-    """It failed for longer than the replay's margin; the messages around it were processed at once."""
+    """
+    The lost message kept failing for longer than the replay's safety margin, while the messages
+    before and after it were processed at once.
+    """
     known, lost_in_restore, also_known, late = (site.publish() for _ in range(4))
     for event_id in (known, also_known):
         site.add_to_inbox(event_id)
@@ -206,7 +209,7 @@ def test_lost_message_processed_long_after_arrival_is_replayed(site: Site) -> No
 
 
 def test_replay_skips_messages_before_the_processed_watermark(site):
-    """The first message is only a marker: a replay that read it would publish it."""
+    """The first message is not in the inbox, so the replay would republish it if it started too early."""
     site.publish()
     processed_until = site.time_after_all_messages()
     lost = site.publish()
@@ -219,7 +222,10 @@ def test_replay_skips_messages_before_the_processed_watermark(site):
 
 
 def test_idle_queues_watermarks_are_still_refreshed(site, monkeypatch):
-    """Otherwise the watermark of a queue that nothing awaits would not move after the relay's start."""
+    """
+    Otherwise, if no work waits for a queue, its watermark would stay where it was when the relay
+    started.
+    """
     with site.engine.begin() as connection:
         now = read_now(connection)
         for queue in RETAINED_QUEUES:
@@ -248,7 +254,10 @@ def test_old_lost_message_whose_id_was_reused_is_reported(site):
 
 
 def test_replay_is_incomplete_if_its_first_message_has_expired(site):
-    """Offset 0 is never a message here: it is the marker of an earlier search."""
+    """
+    Offset 0 holds a marker from an earlier search of the stream, so a replay that starts there
+    finds no message, as if the message had expired.
+    """
     reader = KeptReader(site.broker_url, KEPT_FOR_A_DAY.queue.name)
     reader.find_end()
     site.add_to_inbox(site.publish())
@@ -279,7 +288,7 @@ def test_an_unreadable_message_is_replayed_if_its_quarantine_record_was_lost(sit
 
 
 @pytest.mark.parametrize("is_forged", [False, True])
-def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_forged):
+def test_only_an_authentic_messages_timestamp_lets_the_replay_release_later_holds(site, harness, is_forged):
     shop = harness.a_shop()
     message = dispute_opened(shop, order_data(), dispute_id="d-1").message
     with site.engine.begin() as connection:
@@ -304,7 +313,7 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
     assert limit == (first_limit if is_forged else datetime.fromtimestamp(message.timestamp, UTC))
 
 
-def test_orders_around_a_deferred_withdrawal_are_published_together(site):
+def test_deferred_withdrawal_does_not_delay_the_replay_of_the_orders_around_it(site):
     request = {"seller_id": fresh("s"), "currency": "EUR", "amount": 100}
     site.publish("withdrawal.requested", withdrawal_id="w-1", **request)
     before = site.publish()
@@ -314,7 +323,10 @@ def test_orders_around_a_deferred_withdrawal_are_published_together(site):
 
 
 def test_withdrawal_order_is_kept_when_another_relay_resumes_the_replay(site: Site) -> None:
-    """Otherwise the second takes the money of the first, which was accepted and may have been paid."""
+    """
+    Otherwise the second withdrawal would take the money of the first, which was accepted before the
+    restore and may have been paid.
+    """
     seller = fresh("s")
     of_seller = {"seller_id": seller, "currency": "EUR"}
     site.publish("withdrawal.requested", withdrawal_id="w-1", amount=10_000, **of_seller)
@@ -347,7 +359,9 @@ def a_held_withdrawal(site, harness, available):
 
 
 @pytest.mark.parametrize(("available", "published_in"), [(100, "in_order"), (0, "deferred")])
-def test_a_held_withdrawal_is_republished_and_never_withheld(site, harness, available, published_in):
+def test_replay_republishes_an_undecided_withdrawal_whether_or_not_it_is_funded(
+    site, harness, available, published_in
+):
     a_held_withdrawal(site, harness, available)
     assert site.resume_replay(next_offset=0) == published_in
     site.write("DELETE FROM replays")
@@ -356,8 +370,13 @@ def test_a_held_withdrawal_is_republished_and_never_withheld(site, harness, avai
 
 @pytest.mark.release
 @pytest.mark.parametrize("is_finalized", [False, True])
-def test_only_a_finalized_installation_waits_for_a_held_withdrawal(site, harness, monkeypatch, is_finalized):
-    """No worker reads the queue here. To the relay that is the same as one of 0.8, which ignores the copy."""
+def test_replay_keeps_waiting_for_an_undecided_withdrawal_only_if_the_upgrade_is_finalized(
+    site, harness, monkeypatch, is_finalized
+):
+    """
+    No worker reads the queue in this test. To the relay this looks like a worker of version 0.8,
+    which ignores the republished withdrawal.
+    """
     monkeypatch.setattr(runner, "_OLD_WORKERS_SECONDS", 0.0)
     a_held_withdrawal(site, harness, available=100)
     request_replay(site)
@@ -392,7 +411,10 @@ def lease(site: Site, seconds: float = 60) -> tuple[replays.Replay, datetime] | 
 
 @pytest.mark.release
 def test_relay_keeps_consuming_during_a_replay_right_after_an_outage(site: Site) -> None:
-    """A failover is followed by a replay, which waits for the relay's own consumers to record forgeries."""
+    """
+    A replay follows every failover. It waits for the relay's own consumers to record forged
+    messages, so those consumers must keep running.
+    """
     site.publish()
     request_replay(site)
     failures = [OperationalError("SELECT", {}, psycopg.OperationalError("connection refused"))]
@@ -429,7 +451,7 @@ def test_a_relay_that_lost_its_lease_records_no_progress(site: Site) -> None:
 
 @pytest.mark.release
 def test_replay_lease_is_renewed_in_the_background_for_short_periods(site: Site) -> None:
-    """The remaining lease is how long a replay stalls after its relay is killed."""
+    """The lease is short because, if the relay is killed, the replay stalls until the lease expires."""
     request_replay(site)
     replay, held_until = lease(site, seconds=0)
 
@@ -442,7 +464,7 @@ def test_replay_lease_is_renewed_in_the_background_for_short_periods(site: Site)
         assert wait_until(seconds_left, timeout_s=90) <= 5
 
 
-def test_replay_progress_without_a_time_keeps_the_release_limit(site):
+def test_replay_progress_without_a_timestamp_does_not_change_which_holds_may_be_released(site):
     first_limit = request_replay(site)
     with site.engine.begin() as connection:
         replay = replays.find_newest_replay(connection)

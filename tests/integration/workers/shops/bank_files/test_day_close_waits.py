@@ -16,7 +16,7 @@ def assign(market, file):
     market.succeed("suspense", "match-file", "haus", entry["statement_line"], "--file", file)
 
 
-def test_day_close_waits_until_the_whole_assignment_is_booked(market):
+def test_day_close_waits_until_every_payment_of_an_assigned_debit_is_booked(market):
     file = market.withdraw(a=1_000, b=2_000)
     market.run_client()
     day = market.end_day(debit(3_000))

@@ -116,14 +116,18 @@ def test_unknown_debit_is_reported_with_its_remedy(market, details):
         ([Proof.BANK_LIST, Proof.COPY], 1),
     ],
 )
-def test_unknown_debit_is_reported_only_if_completeness_relies_on_the_copy(market, proofs, findings):
+def test_unknown_debit_is_reported_only_if_recovery_relies_on_the_copy_of_the_payment_files(
+    market, proofs, findings
+):
     record_loss(market, *proofs)
     market.end_day(debit(20_000))
     assert len(find_debits(market)) == findings
 
 
 @pytest.mark.parametrize(("hours_later", "findings"), [(4, 0), (-7, 1)], ids=["at 13:00", "at 02:00"])
-def test_previous_days_debit_is_reported_unless_that_day_had_ended_everywhere(market, hours_later, findings):
+def test_previous_days_debit_is_reported_unless_the_data_loss_began_after_midnight_everywhere(
+    market, hours_later, findings
+):
     market.end_day(debit(20_000))
     record_loss(market, Proof.COPY, hours_later=hours_later)
     assert len(find_debits(market)) == findings
@@ -162,7 +166,10 @@ def test_payment_waiting_in_the_connector_is_not_sent_after_its_debit(market, pa
 
 
 def test_replayed_debit_of_an_apparently_unsent_file_is_reported(market):
-    """The broker has the old connector's debit, and the restored connector has not read that statement."""
+    """
+    The debit is replayed from the broker, where the connector published it before the restore. The
+    restored connector has not read the statement that contains it.
+    """
     market.harness.seller_withdraws(market.shop.platform.withdraws("s-a", 20_000, currency="EUR"))
     market.pass_hours(1)
     assert die(market.connector, "payments: noted", market.write)
@@ -174,7 +181,7 @@ def test_replayed_debit_of_an_apparently_unsent_file_is_reported(market):
     assert len(find_debits(market)) == 1
 
 
-def test_confirmed_bank_list_clears_the_finding_even_without_that_debit(market, tmp_path):
+def test_confirming_the_banks_list_clears_an_unknown_debit_even_if_the_list_omits_it(market, tmp_path):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000, end_to_end_id=LOST_ID))
     confirm_empty_list(market, tmp_path)
@@ -191,7 +198,7 @@ def test_booking_a_refund_paid_by_hand_lets_payouts_resume(market, payout_engine
 
 
 @pytest.mark.parametrize("quoted_id", [LOST_ID, LOST_ID.upper()])
-def test_write_off_does_not_clear_a_debit_with_our_payment_id(market, quoted_id):
+def test_unknown_debit_with_our_payment_id_is_still_reported_after_a_write_off(market, quoted_id):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000, end_to_end_id=quoted_id))
     [finding] = find_debits(market)
@@ -199,7 +206,7 @@ def test_write_off_does_not_clear_a_debit_with_our_payment_id(market, quoted_id)
     assert find_debits(market) == [finding]
 
 
-def test_two_operators_override_the_finding_with_a_warning(market):
+def test_two_operators_can_resume_payouts_despite_an_unknown_debit_and_are_warned(market):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000))
     [finding] = find_debits(market)

@@ -46,7 +46,7 @@ def test_assigned_debit_settles_the_file_and_the_day_reconciles(market, file, de
     assert market.reconciles(day)
 
 
-def test_debits_are_assigned_to_named_payments(market, file):
+def test_debit_for_part_of_a_file_is_assigned_only_if_operators_name_its_payments(market, file):
     day = market.end_day(debit(2_000), debit(1_000))
     payments = dict(zip((1_000, 2_000), market.payments(file), strict=True))
     assert "name those that it paid" in market.refusal(*assign(market, file))
@@ -58,7 +58,7 @@ def test_debits_are_assigned_to_named_payments(market, file):
 
 
 @pytest.mark.parametrize("order", [list, reversed])
-def test_lines_of_an_assignment_are_booked_in_any_order(market, file, order):
+def test_assigned_debit_settles_its_payments_in_any_order_of_booking(market, file, order):
     day = market.end_day(debit(3_000))
     market.succeed(*assign(market, file))
     market.connector.reader.read_new()
@@ -186,8 +186,11 @@ def test_assignment_is_booked_once_after_a_crash(market, file, crash_point, lose
     assert market.reconciles(day)
 
 
-def test_rebuilt_journal_has_the_same_lines_after_assignment_and_cancellation(market, file):
-    """The debit of 10.00 names the file, and would pay its remainder if the cancellation came first."""
+def test_rebuilt_journal_has_the_same_entries_after_assignment_and_cancellation(market, file):
+    """
+    The debit of 10.00 refers to the whole file. If the rebuild applied the cancellation before the
+    assignment, the debit would settle the file's remaining payment automatically.
+    """
     paid, lapsed = market.payments(file)
     market.end_day(debit(1_000, batch=file, servicer_reference="BATCH-1"))
     market.succeed(*assign(market, file, paid))

@@ -63,7 +63,9 @@ def test_file_is_removed_under_its_old_name_after_a_profile_change(market, file,
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("outcome", ["cancel", "resend"])
 @pytest.mark.parametrize("collected", ["before the approval", "unnoticed before the approval", "after it"])
-def test_cancel_or_resend_lapses_if_the_client_collects_the_file_first(market, file, outcome, collected):
+def test_cancel_or_resend_has_no_effect_if_the_bank_client_collects_the_file_first(
+    market, file, outcome, collected
+):
     [path] = market.connector.out()
     proposal = market.propose(*resolve(file, outcome))
     if collected != "after it":
@@ -127,7 +129,7 @@ def test_crash_during_cancel_or_resend_pays_the_seller_at_most_once(
     assert [*market.connector.profile.folders.out.iterdir()] == []
 
 
-def test_file_cancelled_by_release_0_11_is_removed_at_startup(market, file):
+def test_file_cancelled_by_version_0_11_is_removed_at_startup(market, file):
     [path] = market.connector.out()
     content = path.read_bytes()
     market.succeed(*resolve(file, "cancel"))
@@ -142,7 +144,7 @@ def test_file_cancelled_by_release_0_11_is_removed_at_startup(market, file):
     assert market.available()["a"] == SALES - 10_000
 
 
-def test_cancel_asks_for_manual_deletion_while_release_0_11_may_run(market, file):
+def test_cancel_asks_for_manual_deletion_while_version_0_11_may_run(market, file):
     with unfinalized(market.harness.engine, "0148"):
         result = market.succeed(*resolve(file, "cancel"))
     assert "delete it there yourself" in result.err

@@ -24,7 +24,7 @@ def review(market, file):
     return "bank", "files", "review", file, "--payment", market.payments(file)[0], "--finding", "a merger"
 
 
-def test_debit_to_another_account_settles_and_waits_for_a_review(market, file):
+def test_debit_naming_another_payee_account_settles_the_payment_and_opens_a_review(market, file):
     [payment] = market.payments(file)
     day = market.end_day(debit(1_000, end_to_end_id=payment, payee=STRANGERS))
     assert market.transfer_states(file) == ["settled"]
@@ -47,7 +47,7 @@ def test_debit_to_the_same_account_or_none_needs_no_review(market, file, payee):
     assert reviews(market) == []
 
 
-def test_account_in_a_notification_is_compared_and_reviewed_once(market, file):
+def test_wrong_payee_in_a_notification_opens_a_review_that_the_statement_does_not_reopen(market, file):
     [payment] = market.payments(file)
     entry = iso.Entry("10.00", "DBIT", payment, code="PMNT/ICDT/ESCT", payee=STRANGERS)
     market.connector.receive("early.xml", iso.notification([entry], account=market.account))

@@ -74,7 +74,7 @@ def test_invalid_option_is_refused_with_a_specific_error(cli, shop, options, err
     assert active_scopes(cli, shop) == []
 
 
-def test_page_cannot_be_enabled_while_the_previous_release_may_run(cli, harness, shop):
+def test_page_cannot_be_enabled_until_the_upgrade_is_finalized(cli, harness, shop):
     with unfinalized(harness.engine, "0084"):
         refused = cli(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
     assert refused.exit_code == 1

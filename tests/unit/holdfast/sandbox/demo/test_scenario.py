@@ -82,7 +82,7 @@ def test_splits_go_to_their_sellers_and_uncredited_orders_stay_held() -> None:
     assert expected_balances(shop) == {"s-1": Balance(held=50, available=700), "s-2": Balance(available=300)}
 
 
-def test_under_the_announced_policy_an_uncredited_order_is_released() -> None:
+def test_announced_funding_expects_the_release_of_an_order_without_a_bank_credit() -> None:
     shop = a_shop(an_order("o-1", ("s-1", 50), credited=False), funding=Funding.ANNOUNCED)
     assert expected_balances(shop) == {"s-1": Balance(available=50)}
     assert expected_accounts(shop)[AccountKind.INCOMING] == 50
@@ -205,7 +205,7 @@ def test_check_detects_a_repeated_order_without_a_repeated_answer() -> None:
     assert check_repeats(shop, an_inbox(*answers, *answers)).ok
 
 
-def test_withdrawal_with_two_outcomes_reports_both() -> None:
+def test_demo_lists_both_outcomes_of_a_withdrawal_that_was_rejected_and_settled() -> None:
     data = {"withdrawal_id": "w-1", "reason": "wrong_password"}
     inbox = an_inbox(Event("e-1", "withdrawal.rejected", data), Event("e-2", "payout.settled", data))
     assert outcomes_of(a_withdrawal(1, WithdrawalOutcome.SETTLED), inbox) == ["wrong_password", "settled"]

@@ -9,7 +9,7 @@ SPLITS = {"A": 60_00, "B": 40_00}
 
 
 @pytest.mark.parametrize("shares", [{}, {"A": 1}, {"A": 60_00, "B": 40_00}])
-def test_loss_share_may_reach_each_sellers_whole_split(shares):
+def test_card_loss_may_be_assigned_to_each_seller_up_to_their_whole_split(shares):
     assert refuse_loss(shares, SPLITS, other_losses=0) is None
 
 
@@ -17,10 +17,10 @@ def test_loss_share_may_reach_each_sellers_whole_split(shares):
     ("shares", "reason"),
     [({"A": 1, "B": 40_01}, Reason.INVALID_DATA), ({"A": 1, "C": 1}, Reason.UNKNOWN_SELLER)],
 )
-def test_one_invalid_share_refuses_the_whole_loss(shares, reason):
+def test_loss_assignment_is_refused_if_one_share_is_too_large_or_for_an_unknown_seller(shares, reason):
     assert refuse_loss(shares, SPLITS, other_losses=0).reason is reason
 
 
-def test_an_order_has_at_most_a_thousand_losses():
+def test_loss_assignment_is_refused_once_the_order_has_a_thousand_others():
     assert refuse_loss({"A": 1}, SPLITS, other_losses=999) is None
     assert refuse_loss({"A": 1}, SPLITS, other_losses=1_000).reason is Reason.TOO_MANY

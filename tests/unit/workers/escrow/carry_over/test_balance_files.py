@@ -125,7 +125,7 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
         ("", "lists no seller"),
     ],
 )
-def test_doubtful_row_is_refused_with_its_line_number(rows, problem):
+def test_ambiguous_or_invalid_row_is_refused_with_its_line_number(rows, problem):
     with pytest.raises(BadBalanceFile, match=problem):
         read_balances(f"{HEADER}{rows}".encode())
 
@@ -142,12 +142,12 @@ def test_doubtful_row_is_refused_with_its_line_number(rows, problem):
         ),
     ],
 )
-def test_a_file_without_the_three_columns_is_refused(content, problem):
+def test_file_without_seller_id_amount_and_currency_columns_is_refused(content, problem):
     with pytest.raises(BadBalanceFile, match=problem):
         read_balances(content)
 
 
-def test_export_with_three_decimals_is_read_where_commas_usually_separate_thousands():
+def test_comma_in_yen_amounts_is_read_as_decimal_if_another_row_groups_thousands_with_dots():
     balances = read_balances(f"{HEADER}a;980,000;JPY\nb;1.250,000;JPY".encode())
     assert balances.amounts_minor == {"a": 980, "b": 1_250}
 
@@ -191,7 +191,7 @@ def test_the_refusal_of_a_file_in_gbk_names_the_encoding(text, problem):
 
 
 def test_rupee_amount_with_a_decimal_comma_is_still_read():
-    """Release 0.9 accepted it."""
+    """Version 0.9 accepted this format, so files written for that version must stay readable."""
     assert read_balances(f"{HEADER}a;1,25;INR\nb;INR 2,50;INR".encode()).amounts_minor == {"a": 125, "b": 250}
 
 
@@ -210,8 +210,8 @@ def test_the_first_twenty_bad_lines_are_reported_together():
     assert rest == "and 3 more"
 
 
-def test_suspicious_seller_ids_are_still_read():
-    """Release 0.8 accepted them."""
+def test_seller_ids_that_look_like_spreadsheet_artefacts_are_accepted_unchanged():
+    """Version 0.8 accepted these ids, so files written for that version must stay readable."""
     balances = read_balances(f"{HEADER}1001.0;1;EUR\n#N/A;2;EUR\nTotal;3;EUR".encode())
     assert balances.amounts_minor == {"1001.0": 100, "#N/A": 200, "Total": 300}
 

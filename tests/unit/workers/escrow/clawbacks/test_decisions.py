@@ -18,7 +18,7 @@ def test_reversal_reduces_open_holds_then_refunds_then_released_money() -> None:
 
 
 @given(st.integers(0, 10**13), places, places, places)
-def test_reversal_shares_add_up_and_never_exceed_their_source(
+def test_reversal_is_spread_over_holds_refunds_and_released_money_without_exceeding_any(
     missing: int, holds: list[int], refunds: list[int], released: list[int]
 ) -> None:
     groups = [holds, refunds, released]
@@ -32,12 +32,14 @@ def test_reversal_shares_add_up_and_never_exceed_their_source(
 
 
 @pytest.mark.parametrize(("share", "fee"), [(4_000, 100), (10_000, 250), (1, 0)])
-def test_reversed_share_includes_its_proportional_fee(share: int, fee: int) -> None:
+def test_reversal_of_released_money_takes_a_proportional_part_from_the_shops_fee(
+    share: int, fee: int
+) -> None:
     assert ReleasedShare(9_750, 250, Commission(10_000, 250)).fee_in(share) == fee
 
 
 @given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
-def test_reversed_share_is_split_within_the_remaining_fee_and_seller_amount(
+def test_reversal_takes_no_more_than_is_left_of_the_fee_or_of_the_sellers_amount(
     amount: int, bps: int, data: st.DataObject
 ) -> None:
     fee_left = fee_minor(amount, bps)
@@ -51,12 +53,14 @@ def test_reversed_share_is_split_within_the_remaining_fee_and_seller_amount(
 
 
 @pytest.mark.parametrize(("share", "fee"), [(30_00, 3_00), (55_00, 5_50), (58_00, 8_00), (60_00, 10_00)])
-def test_after_a_manual_clawback_the_fee_also_covers_the_sellers_shortfall(share: int, fee: int) -> None:
+def test_reversal_after_a_manual_clawback_takes_from_the_fee_what_the_seller_cannot_cover(
+    share: int, fee: int
+) -> None:
     assert ReleasedShare(50_00, 10_00, Commission(100_00, 1_000), manual_minor=40_00).fee_in(share) == fee
 
 
 @given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
-def test_a_manual_clawback_changes_the_fee_only_if_the_seller_lacks_money(
+def test_manual_clawback_shifts_a_reversal_to_the_fee_only_if_the_seller_cannot_cover_it(
     amount: int, bps: int, data: st.DataObject
 ) -> None:
     fee = fee_minor(amount, bps)

@@ -19,7 +19,7 @@ def balance(*, fees=0, recovered=0, owed=0, charged_back=0, reserve=0):
     ("fees", "from_fees", "from_recovered"),
     [(80_00, 50_00, 0), (50_00, 50_00, 0), (20_00, 20_00, 30_00), (0, 0, 50_00), (-10_00, 0, 50_00)],
 )
-def test_seller_credit_is_paid_from_fees_before_recovered_money(fees, from_fees, from_recovered):
+def test_seller_credit_is_paid_from_the_shops_fees_before_clawed_back_money(fees, from_fees, from_recovered):
     parts = decide_credit(50_00, balance(fees=fees, recovered=100_00), owed_minor=0)
     assert parts == CreditParts(from_fees, from_recovered, debt_minor=0)
 
@@ -35,7 +35,9 @@ def test_seller_credit_is_paid_from_fees_before_recovered_money(fees, from_fees,
         (30_00, 25_00, 25_00, 5_00),
     ],
 )
-def test_a_forgiven_debt_comes_from_recovered_money_first(recovered, charged_back, from_fees, from_recovered):
+def test_credit_that_forgives_a_debt_is_paid_from_clawed_back_money_before_fees(
+    recovered, charged_back, from_fees, from_recovered
+):
     shop = balance(fees=100_00, recovered=recovered, charged_back=charged_back, owed=30_00)
     assert decide_credit(30_00, shop, owed_minor=30_00) == CreditParts(from_fees, from_recovered, 30_00)
 
@@ -70,7 +72,7 @@ def test_seller_credit_reduces_fees_recovered_money_and_debt():
         (balance(fees=-10_00, recovered=30_00), 0, 0, 20_00),
     ],
 )
-def test_operators_credit_spends_uncommitted_recovered_money_first(
+def test_credit_granted_by_operators_is_paid_from_uncommitted_clawed_back_money_before_fees(
     shop, seller_owes, from_fees, from_recovered
 ):
     parts = decide_credit(20_00, shop, owed_minor=seller_owes, by_operators=True)

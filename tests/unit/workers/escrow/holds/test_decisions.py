@@ -76,8 +76,8 @@ def test_hold_is_released_at_or_after_its_due_time(late: timedelta) -> None:
     assert decide(hold, NOON + late) == Release(hold, fee_minor=250)
 
 
-def test_hold_due_only_by_the_database_clock_is_not_released() -> None:
-    """A clock that is an hour ahead would pay out an hour early."""
+def test_hold_due_by_the_database_clock_is_not_released_until_a_second_clock_agrees() -> None:
+    """Without this check, a database clock that is an hour fast would release holds an hour early."""
     hold = a_hold()
     late = NOON + timedelta(hours=1)
     assert decide_release(hold, now=late, confirmed_until=NOON) == Release(hold, fee_minor=250)
@@ -85,7 +85,7 @@ def test_hold_due_only_by_the_database_clock_is_not_released() -> None:
     assert decide_release(hold, now=late, confirmed_until=early) == AwaitClock(HOLD_ID)
 
 
-def test_hold_due_only_by_the_second_clock_is_not_released() -> None:
+def test_hold_not_due_by_the_database_clock_waits_even_if_the_second_clock_is_ahead() -> None:
     hold = a_hold(release_at=NOON)
     early = NOON - timedelta(microseconds=1)
     late = NOON + timedelta(hours=1)
@@ -109,7 +109,7 @@ def test_released_frozen_or_refunded_hold_is_never_released(state: HoldState, of
         (Funding.ANNOUNCED, False, True, False),
     ],
 )
-def test_release_needs_a_credit_or_announced_funding_without_a_chargeback(
+def test_release_needs_a_bank_credit_unless_funding_is_announced_and_not_charged_back(
     *, funding: Funding, funded: bool, charged_back: bool, goes: bool
 ) -> None:
     hold = a_hold(funding=funding, funded=funded, charged_back=charged_back)
@@ -118,7 +118,10 @@ def test_release_needs_a_credit_or_announced_funding_without_a_chargeback(
 
 
 def test_hold_waits_until_the_replay_reaches_its_due_time() -> None:
-    """A dispute that the restore lost arrived before the release, so it must be replayed before it."""
+    """
+    A dispute that was lost in a restore may have arrived before the hold was due. The replay must
+    get that far before the hold is released.
+    """
     now = NOON + timedelta(minutes=10)
     again = NOON + timedelta(minutes=11)
 
@@ -140,7 +143,6 @@ def test_sellers_amount_and_fee_add_up_to_the_hold(remaining: int, bps: int) -> 
 
 @pytest.mark.parametrize("days", [3, 4, 5, 6, 7])
 def test_protection_period_is_whole_days_of_86400_seconds(days: int) -> None:
-    """This also holds across a change to or from daylight saving time."""
     before_change = datetime(2026, 10, 24, 12, tzinfo=UTC)
     (holds,) = decide_holds([a_payment(protection_days=days)], now=before_change, day_seconds=86_400)
     assert len(holds) == 2
@@ -155,7 +157,7 @@ def test_each_seller_of_a_payment_gets_a_hold_for_their_split() -> None:
     assert len({hold.hold_id for hold in holds}) == 2
 
 
-def test_deciding_again_later_gives_the_same_hold_ids() -> None:
+def test_holds_computed_again_later_for_one_payment_get_the_same_ids() -> None:
     (first,) = decide_holds([a_payment()], now=NOON, day_seconds=86_400)
     (again,) = decide_holds([a_payment()], now=NOON + timedelta(hours=1), day_seconds=86_400)
     assert [hold.hold_id for hold in first] == [hold.hold_id for hold in again]
@@ -172,14 +174,14 @@ def test_batched_payments_get_the_same_holds_as_single_ones() -> None:
     assert [len(holds) for holds in together] == [2, 0, 2]
 
 
-def test_timers_are_grouped_by_period() -> None:
+def test_holds_are_grouped_for_release_timers_by_their_protection_period() -> None:
     (three,) = decide_holds([a_payment(protection_days=3)], now=NOON, day_seconds=1)
     (seven,) = decide_holds([a_payment(payment_id=UUID(int=8), protection_days=7)], now=NOON, day_seconds=1)
     groups = group_by_period([*three, *seven])
     assert groups == {3: [hold.hold_id for hold in three], 7: [hold.hold_id for hold in seven]}
 
 
-def test_without_a_delivery_the_period_starts_after_the_delivery_days():
+def test_undelivered_order_is_due_after_the_delivery_days_plus_the_protection_period():
     (holds,) = decide_holds([a_payment(protection_days=3, delivery_days=30)], now=NOON, day_seconds=86_400)
     assert {hold.release_at for hold in holds} == {NOON + timedelta(days=33)}
     assert group_by_period(holds) == {33: [hold.hold_id for hold in holds]}

@@ -48,7 +48,7 @@ def test_ten_seconds_of_failure_are_an_outage_from_the_last_success():
     assert evaluate([success(0), failure(1), failure(10)]) == (at(10), {at(0): at(10)})
 
 
-def test_one_outage_grows_until_a_check_succeeds():
+def test_consecutive_failed_checks_form_one_outage_that_ends_at_the_next_success():
     checks = [success(0), failure(10), failure(11), failure(30), success(31), success(32), failure(33)]
     assert evaluate(checks) == (at(32), {at(0): at(31)})
 
@@ -57,7 +57,7 @@ def test_checks_that_time_out_are_an_outage_too():
     assert evaluate([success(0), failure(1, took=5), failure(7, took=5)]) == (at(12), {at(0): at(12)})
 
 
-def test_one_relay_that_always_fails_causes_no_outage():
+def test_failed_checks_from_one_relay_are_no_outage_while_another_relays_checks_succeed():
     checks = [check for second in range(30) for check in (success(second), failure(second - 20, took=20))]
     assert evaluate(checks) == (at(29), {})
 
@@ -71,7 +71,7 @@ def test_an_api_that_never_answered_is_down_from_the_first_check():
 
 
 @pytest.mark.parametrize("second", [-3_600, 3_600], ids=["long ago", "clock was ahead"])
-def test_check_with_a_distant_timestamp_does_not_date_the_outage(second):
+def test_outage_starts_at_the_first_failure_if_the_last_success_is_dated_an_hour_away(second):
     assert evaluate([success(second), failure(0), failure(10)]) == (at(10), {at(0): at(10)})
 
 
@@ -80,7 +80,7 @@ def test_outage_restored_from_a_backup_does_not_extend_to_the_present():
     assert evaluate(checks) == (at(3_610), {at(0): at(10), at(3_600): at(3_610)})
 
 
-def test_an_outage_after_a_quick_failover_starts_after_the_lost_period():
+def test_outage_after_a_quick_failover_starts_where_the_period_of_lost_data_ends():
     checks = [success(0), failure(12), failure(18)]
     assert evaluate(checks, lost_until=at(8)) == (at(18), {at(8): at(18)})
 

@@ -85,7 +85,9 @@ def test_latest_outcome_applies_in_any_order_of_notices(notices, state):
         ([notice("dispute open")], {}, "AB"),
     ],
 )  # fmt: skip
-def test_later_notice_without_sellers_keeps_them_and_rescales_their_shares(notices, shares, exposed):
+def test_notices_of_a_case_determine_each_sellers_share_and_which_sellers_may_be_charged(
+    notices, shares, exposed
+):
     case = case_of(*notices)
     assert dict(case.shares) == shares
     assert find_exposed_sellers(case, CART) == set(exposed)
@@ -143,7 +145,7 @@ WON = notice("dispute won", 0, 60_00, case="won")
         ([LATER], totals(paid=60_00, declared=40_00), "later"),
     ],
 )
-def test_case_freezes_holds_while_open_or_its_line_is_unbooked(notices, booked, frozen):
+def test_card_case_freezes_holds_while_it_is_open_or_its_report_entry_is_not_booked(notices, booked, frozen):
     cases = decide_cases(notices, CART, "EUR")
     requested = {"A": 0, "B": booked.declared_minor + booked.reimbursed_minor}
     outlook = Outlook({"A": 60_00, "B": 40_00 - requested["B"]}, requested, {"A": 0, "B": 0}, {})
@@ -161,11 +163,11 @@ def test_order_of_notices_naming_the_same_sellers_does_not_matter():
 @pytest.mark.parametrize(
     ("other", "began"), [("dp_1", True), ("dp_1-2", True), ("dp_12", False), ("dp", False)]
 )
-def test_case_id_is_recognized_in_the_ids_of_other_events(other, began):
+def test_event_id_matches_a_case_id_exactly_or_with_a_dash_suffix(other, began):
     assert began_with_other_events("dp_1", [other]) is began
 
 
-def test_notice_is_refused_for_unknown_provider_future_time_or_too_many():
+def test_notice_is_refused_for_an_unknown_provider_a_future_time_or_too_many_notices():
     def refusal(ahead_s=300, *, known=True, others=MAX_NOTICES_PER_PAYMENT - 1):
         at = NOON + timedelta(seconds=ahead_s)
         refused = refuse_notice(at, now=NOON, is_provider_known=known, other_notices=others)
@@ -177,14 +179,14 @@ def test_notice_is_refused_for_unknown_provider_future_time_or_too_many():
     assert refusal(others=MAX_NOTICES_PER_PAYMENT) == "provider_reference"
 
 
-def test_shares_of_the_latest_outcome_count_if_the_sellers_are_unchanged():
+def test_later_notice_that_names_the_same_sellers_replaces_their_shares():
     opened = notice("dispute open", 0, 40_00, A=30_00, B=10_00)
     lost = notice("dispute lost", 1, 40_00, A=10_00, B=30_00)
 
     assert dict(case_of(lost, opened).shares) == {"A": 10_00, "B": 30_00}
 
 
-def test_a_refund_reported_as_a_chargeback_unfreezes_beside_a_lost_dispute():
+def test_one_chargeback_entry_covering_a_refund_and_a_lost_dispute_ends_both_freezes():
     cart = Cart()
     cart.notify("dashboard", "refund refunded", 10_00, B=10_00)
     cart.notify("dispute", "dispute lost", 30_00, A=30_00)
@@ -194,7 +196,7 @@ def test_a_refund_reported_as_a_chargeback_unfreezes_beside_a_lost_dispute():
     assert cart.freezing_cases() == set()
 
 
-def test_a_refund_within_the_surplus_unfreezes_beside_one_paid_another_way():
+def test_refunded_overpayment_leaves_no_freeze_despite_another_refund_paid_by_other_means():
     cart = Cart(paid=120_00)
     cart.refund_another_way(A=10_00)
     cart.notify("dashboard", "refund refunded", 20_00, A=20_00)
@@ -204,7 +206,7 @@ def test_a_refund_within_the_surplus_unfreezes_beside_one_paid_another_way():
     assert cart.freezing_cases() == set()
 
 
-def test_a_refund_within_the_surplus_unfreezes_beside_a_charged_back_resolution():
+def test_refund_of_an_overpayment_leaves_no_freeze_when_a_resolved_complaint_is_charged_back():
     cart = Cart(paid=120_00)
     cart.resolve_complaint(A=20_00)
     cart.notify("dashboard", "refund refunded", 20_00, B=20_00)
@@ -215,7 +217,7 @@ def test_a_refund_within_the_surplus_unfreezes_beside_a_charged_back_resolution(
     assert cart.freezing_cases() == set()
 
 
-def test_a_failed_request_keeps_another_sellers_refund_frozen_until_paid_again():
+def test_sellers_refund_freeze_lasts_until_another_sellers_failed_refund_is_paid_again():
     cart = Cart()
     cart.request_refund(A=30_00)
     cart.notify("declared", "refund failed", 30_00)
@@ -230,7 +232,7 @@ def test_a_failed_request_keeps_another_sellers_refund_frozen_until_paid_again()
 
 
 @pytest.mark.parametrize(("shares", "freezing"), [({}, {"dispute"}), ({"A": 30_00}, set())])
-def test_a_dispute_beside_two_requests_unfreezes_if_the_failed_notice_has_shares(shares, freezing):
+def test_lost_dispute_after_a_failed_refund_unfreezes_only_if_the_failure_names_its_seller(shares, freezing):
     cart = Cart()
     cart.request_refund(A=30_00, B=20_00)
     cart.notify("declared for A", "refund failed", 30_00, **shares)
@@ -244,8 +246,10 @@ def test_a_dispute_beside_two_requests_unfreezes_if_the_failed_notice_has_shares
 
 
 @pytest.mark.parametrize(("shares", "freezing"), [({"B": 20_00}, {"dashboard"}), ({}, set())])
-def test_a_refund_taken_by_a_resolution_freezes_only_if_it_has_shares(shares, freezing):
-    """The manual's limit: A bears B's refund."""
+def test_refund_attributed_to_another_sellers_resolution_freezes_only_if_it_names_its_seller(
+    shares, freezing
+):
+    """This is a documented limitation: seller A is charged for a refund that was meant for seller B."""
     cart = Cart()
     cart.resolve_complaint(A=20_00)
     cart.notify("dispute", "dispute lost", 20_00, A=20_00)

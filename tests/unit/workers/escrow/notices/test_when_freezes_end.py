@@ -162,7 +162,7 @@ def draw_history(chance):
 
 
 @pytest.mark.parametrize("count", [200, pytest.param(5_000, marks=pytest.mark.release)])
-def test_no_freeze_ends_earlier_than_in_0_10_1_with_losses_outstanding(count):
+def test_freeze_ends_earlier_than_in_0_10_1_only_for_sellers_without_outstanding_losses(count):
     chance = random.Random(count)  # noqa: S311
     ended_sooner = 0
     for history in filterfalse(is_ambiguous, (draw_history(chance) for _ in range(count))):
@@ -177,7 +177,9 @@ def test_no_freeze_ends_earlier_than_in_0_10_1_with_losses_outstanding(count):
 @pytest.mark.parametrize("incident", INCIDENTS)
 @pytest.mark.parametrize("is_named", [True, False])
 @pytest.mark.parametrize("is_alone", [True, False])
-def test_fully_booked_incident_freezes_nothing_and_kept_equals_the_balances(incident, is_named, is_alone):
+def test_fully_booked_refund_or_dispute_leaves_no_freeze_and_kept_amounts_equal_the_balances(
+    incident, is_named, is_alone
+):
     history = History().add(incident, "A", 30_00, is_named=is_named, returned=10_00)
     if not is_alone:
         history.add("complaint refunded", "B", 20_00)
@@ -186,24 +188,24 @@ def test_fully_booked_incident_freezes_nothing_and_kept_equals_the_balances(inci
     assert history.kept(totals) == history.has(totals)
 
 
-def test_both_sellers_stay_frozen_if_a_chargeback_absorbs_the_others_line():
+def test_both_sellers_stay_frozen_if_one_sellers_refund_is_charged_to_the_others_chargeback():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
     assert history.frozen(history.after()) == {"A", "B"}
     assert history.has(history.after()) == {"A": 10_00, "B": 40_00}
 
 
-def test_fully_reversed_lost_dispute_stays_frozen_until_its_second_chargeback():
+def test_lost_dispute_whose_chargeback_was_fully_reversed_keeps_its_seller_frozen():
     history = History().add("second chargeback", "A", 60_00)
     assert history.frozen(history.after(2)) == {"A"}
     assert history.kept(history.after(2)) == {"A": 0, "B": 40_00}
 
 
-def test_full_reversal_is_not_mistaken_for_a_win_plus_a_return():
+def test_reversed_chargeback_keeps_its_seller_frozen_although_another_dispute_was_won():
     history = History().add("won", "B", 20_00).add("second chargeback", "A", 30_00)
     assert history.frozen(history.after(1, 2)) == {"A"}
 
 
-def test_partial_return_ends_no_freeze_if_it_may_be_another_sellers():
+def test_seller_stays_frozen_if_a_partial_chargeback_reversal_may_be_another_sellers():
     history = History().add("partly returned", "A", 60_00, returned=20_00).add("lost", "B", 40_00)
     assert history.frozen(history.after()) == {"B"}
     assert history.kept(history.after()) == {"A": 0, "B": 0}
@@ -211,26 +213,28 @@ def test_partial_return_ends_no_freeze_if_it_may_be_another_sellers():
 
 @pytest.mark.parametrize("incident", ["requested refund", "requested refund without a notice"])
 @pytest.mark.parametrize("is_named", [True, False])
-def test_chargeback_absorbed_by_a_requested_refund_ends_no_freeze(incident, is_named):
+def test_lost_dispute_stays_frozen_while_its_chargeback_could_be_another_sellers_refund(incident, is_named):
     history = History().add(incident, "A", 40_00).add("lost", "B", 40_00, is_named=is_named)
     assert "B" in history.frozen(history.after(0, 1))
     assert "B" in history.frozen(history.after(1, 0))
 
 
-def test_resolutions_line_ends_no_dispute_freeze_while_a_refund_is_unbooked():
+def test_lost_dispute_stays_frozen_while_a_resolutions_or_requested_refund_is_unbooked():
     history = History().add("requested refund without a notice", "A", 60_00)
     history.add("lost", "B", 10_00, is_named=False).add("complaint refunded", "B", 10_00)
     assert "B" in history.frozen(history.after(0, 1, 0))
 
 
 @pytest.mark.parametrize(("resolved", "disputed", "is_named"), [(20_00, 30_00, True), (30_00, 10_00, False)])
-def test_resolutions_line_is_not_mistaken_for_a_dispute_of_another_amount(resolved, disputed, is_named):
+def test_lost_dispute_stays_frozen_if_its_chargeback_could_be_an_unbooked_resolutions_refund(
+    resolved, disputed, is_named
+):
     history = History().add("complaint refunded without a notice", "A", resolved)
     history.add("lost", "A", disputed, is_named=is_named)
     assert "A" in history.frozen(history.after(0, 1))
 
 
-def test_full_chargeback_leaves_no_freeze_even_with_a_resolution():
+def test_chargeback_of_the_whole_order_leaves_no_freeze_even_after_a_dispute_resolution():
     history = History().add("lost", "A", 100_00, is_named=False)
     history.resolved["A"] = 60_00
     assert history.frozen(history.after()) == set()
@@ -247,7 +251,7 @@ def test_resolutions_refund_is_not_mistaken_for_a_second_chargeback():
     assert history.frozen(history.after(1, 2)) == {"A", "B"}
 
 
-def test_kept_amount_includes_a_partial_return_only_after_the_freeze_ends():
+def test_kept_amount_includes_a_partial_chargeback_reversal_only_after_the_freeze_ends():
     history = History().add("requested refund", "B", 10_00).add("partly returned", "A", 60_00, returned=20_00)
     assert history.frozen(history.after(0, 2)) == {"A"}
     assert history.kept(history.after(0, 2))["A"] == 0
@@ -255,7 +259,7 @@ def test_kept_amount_includes_a_partial_return_only_after_the_freeze_ends():
     assert history.kept(history.after())["A"] == 20_00
 
 
-def test_partial_return_is_ignored_while_its_dispute_is_open():
+def test_partial_chargeback_reversal_in_an_open_dispute_changes_neither_freeze_nor_kept_amount():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.cases = [
         Case(
@@ -277,7 +281,7 @@ def test_won_disputes_reversal_is_not_counted_as_a_partial_return():
     assert history.kept(history.after())["A"] == 30_00
 
 
-def test_refund_covered_by_a_smaller_capture_awaits_no_line():
+def test_requested_refund_made_by_capturing_less_leaves_no_freeze_without_a_refund_entry():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.requested["B"] = 20_00
     totals = structs.replace(history.after(), paid_minor=80_00)
@@ -285,7 +289,7 @@ def test_refund_covered_by_a_smaller_capture_awaits_no_line():
     assert history.kept(totals) == {"A": 20_00, "B": 20_00}
 
 
-def test_no_seller_is_fully_charged_while_a_chargeback_line_is_missing():
+def test_no_seller_counts_as_fully_charged_while_a_chargeback_entry_is_missing():
     history = History().add("requested refund", "A", 60_00).add("lost", "B", 40_00)
     assert find_fully_charged_sellers(history.after(1, 0), history.outlook) == set()
     assert find_fully_charged_sellers(history.after(), history.outlook) == {"A", "B"}

@@ -30,7 +30,7 @@ ANN = Shipment(
 BOB = replace(ANN, hold_id=UUID(int=2), seller_id="bob")
 
 
-def test_deadline_without_a_postponement_follows_the_delivery_days():
+def test_deadline_without_a_postponement_is_the_holds_start_plus_the_delivery_days():
     assert ANN.deadline == march(11)
 
 
@@ -40,7 +40,7 @@ def test_deadline_after_a_postponement_is_the_postponed_date():
     assert postponed.deadline == march(20)
 
 
-def test_latest_deadline_does_not_grow_with_earlier_postponements():
+def test_earlier_postponement_does_not_extend_the_latest_allowed_deadline():
     postponed = replace(ANN, postponed_until=march(20))
 
     assert postponed.latest_deadline == march(26)

@@ -9,7 +9,9 @@ from workers.refusals import Refused
 
 @pytest.mark.parametrize("asked", [None, 3, 4, 5, 6, 7])
 @pytest.mark.parametrize("agreed", [3, 7])
-def test_orders_protection_period_overrides_the_shops(agreed: int, asked: int | None) -> None:
+def test_protection_period_given_in_the_order_overrides_the_shops_default(
+    agreed: int, asked: int | None
+) -> None:
     decision = decide_payment(shop_active=True, shop_protection_days=agreed, requested_protection_days=asked)
     assert decision == Accepted(agreed if asked is None else asked)
 

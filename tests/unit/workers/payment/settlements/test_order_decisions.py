@@ -76,7 +76,7 @@ def reasons(order, *lines):
         (0, [chargeback(40_00), chargeback_reversal(15_00)], Balances(sellers=75_00)),
     ],
 )
-def test_sellers_bear_the_larger_of_declared_refunds_and_provider_deductions(declared, lines, expected):
+def test_sellers_bear_the_larger_of_shop_requested_refunds_and_provider_deductions(declared, lines, expected):
     for arrival in itertools.permutations([payment(100_00), *lines]):
         for reports in ([arrival], [[line] for line in arrival]):
             order, review = apply(card_order(declared=declared), *reports)
@@ -120,7 +120,7 @@ def split(kind, total):
         split(chargeback_reversal, 50_00),
     ).flatmap(lambda parts: st.permutations(list(itertools.chain(*parts))))
 )
-def test_splitting_and_reordering_lines_gives_the_same_balances(lines):
+def test_balances_do_not_depend_on_how_report_entries_are_split_or_ordered(lines):
     order, review = apply(card_order(declared=30_00), *([line] for line in lines))
     assert balances(order) == Balances(sellers=30_00)
     assert review == []
@@ -147,7 +147,7 @@ def test_the_shop_pays_fees_and_excess_deductions(order, lines, from_clearing, s
     assert (change.net_minor, change.fee_minor, change.funds) == (from_clearing, shop_pays, needs_cover)
 
 
-def test_only_chargeback_reversals_count_towards_won_disputes():
+def test_reversed_total_of_an_order_counts_chargeback_reversals_but_not_refund_reversals():
     before = paid_order(chargeback(40_00), refund(30_00), chargeback_reversal(10_00))
     order, _ = apply(before, [chargeback_reversal(15_00), refund_reversal(30_00)])
     assert order.totals.reversed_minor == 25_00
@@ -165,13 +165,13 @@ def test_only_chargeback_reversals_count_towards_won_disputes():
         (card_order(is_cancelled=True), payment(100_00), "cancelled"),
     ],
 )
-def test_line_that_leaves_the_order_unfunded_goes_to_review(order, line, cause):
+def test_report_entry_that_leaves_its_order_unfunded_goes_to_review(order, line, cause):
     assert apply(order, [line]) == (order, [line])
     assert cause in reasons(order, line)[0]
 
 
 @pytest.mark.parametrize("order", [card_order(), card_order(is_cancelled=True)])
-def test_lines_that_cancel_out_need_no_review_and_fund_nothing(order):
+def test_payment_and_equal_refund_entries_need_no_review_and_do_not_fund_the_order(order):
     after, review = apply(order, [payment(60_00), refund(60_00)])
     assert (after.position, review) == (Position(), [])
 
@@ -195,7 +195,7 @@ def test_reversed_capture_unfunds_the_order_and_the_remainder_is_refundable():
         ([99_99, 99_99], [], 99_98),
     ],
 )
-def test_a_payment_that_the_order_does_not_need_waits_in_review(payments, in_review, surplus):
+def test_further_payment_for_a_fully_paid_order_goes_to_review(payments, in_review, surplus):
     order, review = apply(card_order(), [payment(amount) for amount in payments])
     assert [line.gross_minor for line in review] == in_review
     assert balances(order) == Balances(sellers=100_00, buyer_surplus=surplus)
@@ -205,13 +205,13 @@ REVERSIBLE = [(payment, capture_reversal), (refund, refund_reversal), (chargebac
 
 
 @pytest.mark.parametrize(("original", "reversal"), REVERSIBLE)
-def test_reversals_total_at_most_the_lines_that_they_reverse(original, reversal):
+def test_reversal_goes_to_review_if_reversals_would_exceed_the_original_entries(original, reversal):
     order = card_order(original(100_00), reversal(30_00))
     assert reasons(order, reversal(70_00)) == []
     assert "reverses more" in reasons(order, reversal(70_01))[0]
 
 
-def test_reversal_of_the_wrong_kind_goes_to_review_without_blocking_others():
+def test_chargeback_reversal_without_a_chargeback_goes_to_review_and_other_entries_are_booked():
     wrong = chargeback_reversal(30_00)
     order, review = apply(card_order(), [wrong, refund(30_00), payment(100_00)])
     assert balances(order) == Balances(sellers=70_00)
@@ -229,7 +229,7 @@ def test_reversal_of_the_wrong_kind_goes_to_review_without_blocking_others():
         (3, 2, 60_00, []),
     ],
 )
-def test_repeated_line_id_is_booked_again_only_after_its_reversal(
+def test_chargeback_with_a_repeated_entry_id_is_booked_only_after_the_first_is_reversed(
     chargebacks, reversals, sellers_keep, in_review
 ):
     lines = [chargeback(40_00, line_id="dp_1") for _ in range(chargebacks)]
@@ -288,11 +288,13 @@ def test_sellers_are_not_charged_twice_for_a_manually_paid_refund(
         (paid_order(is_cancelled=True), False, 0),
     ],
 )
-def test_chargeback_amount_is_the_deductions_beyond_declared_refunds(order, is_paid, charged_back):
+def test_charged_back_amount_is_the_provider_deductions_beyond_shop_requested_refunds(
+    order, is_paid, charged_back
+):
     assert (order.is_paid, order.chargeback_minor) == (is_paid, charged_back)
 
 
-def test_underpaid_order_is_unpaid_until_its_completing_refund_is_booked():
+def test_underpaid_order_is_not_marked_paid_merely_by_a_refund_request_for_the_shortfall():
     short = paid_order(capture_reversal(40_00))
     order = structs.replace(short, totals=structs.replace(short.totals, declared_minor=40_00))
     assert order.is_paid is False
@@ -311,7 +313,7 @@ def test_underpaid_order_is_unpaid_until_its_completing_refund_is_booked():
         ([refund(30_00), refund_reversal(30_00)], False),
     ],
 )
-def test_a_loss_counts_as_a_refund_only_without_a_chargeback(lines, counts_as_refund):
+def test_orders_deductions_count_as_refunds_only_if_no_chargeback_is_outstanding(lines, counts_as_refund):
     assert paid_order(*lines).has_only_refunds is counts_as_refund
 
 
@@ -323,7 +325,9 @@ def test_a_loss_counts_as_a_refund_only_without_a_chargeback(lines, counts_as_re
         ({"A": 20_00, "B": 30_00}, Balances(sellers=50_00, reserved=20_00)),
     ],
 )
-def test_refund_request_gives_the_same_balances_before_or_after_its_line(requested, expected):
+def test_balances_are_equal_whether_a_refund_request_precedes_or_follows_its_report_entry(
+    requested, expected
+):
     late = paid_order(refund(30_00)).with_refund(requested)
     early = paid_order(refund(30_00), declared=sum(requested.values()))
     assert balances(late) == balances(early) == expected
@@ -344,7 +348,9 @@ def test_refund_request_reduces_only_the_named_sellers_split():
         (paid_order(), chargeback(30_00), False),
     ],
 )
-def test_a_refund_line_is_unrequested_if_it_costs_the_sellers_more(order, line, is_unrequested):
+def test_refund_entry_is_flagged_as_unrequested_if_it_exceeds_requests_and_overpayment(
+    order, line, is_unrequested
+):
     change, _ = change_order(order, [line])
     assert change.find_unrequested_refunds() == ([line] if is_unrequested else [])
 
@@ -374,7 +380,9 @@ def paired(order, credited, **open_refunds):
         ),
     ],
 )
-def test_legacy_pairing_rule_applies_lines_one_by_one(order, lines, credited_after_each):
+def test_legacy_pairing_rule_updates_the_credited_amount_after_each_report_entry(
+    order, lines, credited_after_each
+):
     change, review = change_order(order, lines)
     assert ([effect.credited_minor for effect in change.effects], review) == (credited_after_each, [])
 
@@ -397,7 +405,7 @@ def test_legacy_pairing_rule_applies_lines_one_by_one(order, lines, credited_aft
         (paired(paid_order(refund(40_00)), 60_00), refund_reversal(40_00)),
     ],
 )
-def test_legacy_pairing_rule_leaves_an_unmatched_line_for_review(order, line):
+def test_legacy_pairing_rule_sends_an_unmatched_report_entry_to_review(order, line):
     change, [(left, reason)] = change_order(order, [line])
     assert (change.effects, left) == ((), line)
     assert ("cancelled" if order.totals.is_cancelled else "previous release's rule") in reason
@@ -414,7 +422,7 @@ def test_legacy_pairing_rule_leaves_an_unmatched_line_for_review(order, line):
         ([30_00, 30_00], ["first"], 70_00, 1),
     ],
 )
-def test_legacy_pairing_rule_settles_the_equal_request_or_all_requests(
+def test_legacy_pairing_rule_matches_a_refund_entry_to_one_equal_request_or_all_together(
     amounts, settled, credited, unrequested
 ):
     order = paired(paid_order(declared=70_00), 100_00, first=30_00, second=20_00, third=20_00)
@@ -437,7 +445,7 @@ def test_legacy_pairing_rule_settles_the_equal_request_or_all_requests(
         (paid_order(refund(30_00), declared=50_00), 70_00, 30_00, 50_00, 50_00),
     ],
 )
-def test_overcharge_is_exactly_what_the_legacy_rule_took_twice(
+def test_overcharged_amount_is_what_the_legacy_pairing_rule_deducted_twice_from_sellers(
     order, credited, taken_from_refunds, sellers_have, sellers_should_have
 ):
     order = structs.replace(paired(order, credited), taken_from_refunds_minor=taken_from_refunds)

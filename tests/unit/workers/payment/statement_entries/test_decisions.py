@@ -146,7 +146,7 @@ def test_debit_naming_a_credit_reverses_at_most_its_remainder() -> None:
     assert taken(debits[:1], [reversible(9, 100, pays=5, parted=False)]) == []
 
 
-def test_debit_naming_no_credit_reverses_only_an_unambiguous_equal_one() -> None:
+def test_debit_naming_no_credit_reverses_a_credit_of_equal_amount_only_if_unambiguous() -> None:
     assert taken([a_debit(1, 40)], [reversible(9, 100, pays=5)]) == []
     assert taken([a_debit(1, 60)], [reversible(9, 60, pays=5)]) == [(1, 9)]
     assert taken([a_debit(1, 60)], [reversible(8, 60, pays=5), reversible(9, 60, pays=6)]) == []
@@ -155,7 +155,7 @@ def test_debit_naming_no_credit_reverses_only_an_unambiguous_equal_one() -> None
     assert taken([a_debit(1, 60, account="B")], both) == [(1, 9)]
 
 
-def test_smallest_shortage_within_the_shops_tolerance_is_accepted() -> None:
+def test_closest_underpayment_within_the_shops_tolerance_funds_the_order() -> None:
     tolerances = {("acme", "CNY"): 3}
     credits_ = [a_credit(number, amount=amount) for number, amount in ((1, 96), (2, 97), (3, 98), (4, 101))]
     [match] = decide_shortages(credits_, [a_payment(9)], tolerances)
@@ -190,7 +190,7 @@ def test_a_credit_funds_only_its_own_shops_order(owner, accepts_unassigned, is_u
     )
 
 
-def test_unattributed_credit_funds_the_order_left_over_by_attributed_credits():
+def test_credit_of_no_known_shop_funds_the_order_left_after_matching_credits_of_known_shops():
     payments = [a_payment(8, shop="acme"), a_payment(9, shop="other")]
     assert pairs([a_credit(1), credit_of("acme", 2)], payments) == [(2, 8), (1, 9)]
 
@@ -229,7 +229,9 @@ ORDER = a_payment(9, amount=100_00)
         (79_50, 0, 20_00, []),
     ],
 )
-def test_a_shortage_is_accepted_within_the_tolerance_or_an_unsent_refund(paid, tolerance, refund, shortages):
+def test_underpayment_is_accepted_up_to_the_shops_tolerance_or_the_amount_of_an_unsent_refund(
+    paid, tolerance, refund, shortages
+):
     matches = decide_shortages(
         [a_credit(1, amount=paid)], [ORDER], {("acme", "CNY"): tolerance}, {ORDER.payment_id: refund}
     )
@@ -283,7 +285,9 @@ FUNDED = Credited(ORDER.payment_id, "acme", "o-9", amount_minor=100_00, missing_
         ([110_00], [10_00], [0]),
     ],
 )
-def test_chargebacks_take_the_surplus_before_the_order(amounts, from_surplus, order_keeps):
+def test_successive_chargebacks_use_up_the_buyers_overpayment_before_the_orders_money(
+    amounts, from_surplus, order_keeps
+):
     debits = [a_debit(n, amount, named="line-1") for n, amount in enumerate(amounts)]
     reversals = decide_reversals(debits, [OVERPAID])
     assert [reversal.surplus_minor for reversal in reversals] == from_surplus
@@ -291,12 +295,12 @@ def test_chargebacks_take_the_surplus_before_the_order(amounts, from_surplus, or
 
 
 @pytest.mark.parametrize(("debited", "left", "surplus_left"), [(4_00, 106_00, 6_00), (15_00, 95_00, 0)])
-def test_chargeback_reduces_the_surplus_before_the_order(debited, left, surplus_left):
+def test_credits_remaining_overpayment_is_reduced_first_by_a_chargeback(debited, left, surplus_left):
     after = left_after(OVERPAID, reversal_of(a_debit(1, debited), OVERPAID, 10_00))
     assert (after.credit.amount_minor, after.surplus_minor) == (left, surplus_left)
 
 
-def test_remaining_amount_excludes_reversals_and_the_accepted_shortage():
+def test_orders_remaining_funds_exclude_bank_reversals_and_the_accepted_underpayment():
     # The buyer paid 98.50. The bank has reversed 30.00, and now reverses another 20.00.
     order = replace(FUNDED, missing_minor=30_00, short_minor=1_50)
     reversals = decide_reversals([a_debit(2, 20_00, named="line-1")], [reversible(1, 68_50, pays=9)])
@@ -321,7 +325,7 @@ def test_split_credit_is_reversed_from_suspense_first_and_then_proportionally(pa
     assert share_reversal(debited, parts) == shares
 
 
-def test_reversal_shares_add_up_and_none_exceeds_its_part():
+def test_debit_is_divided_in_full_among_the_parts_of_a_split_credit_without_exceeding_any():
     parts = [reversible(1, 7, pays=7), reversible(2, 11, pays=8), reversible(3, 1, pays=9), reversible(4, 5)]
     for debited in range(1, 25):
         shares = share_reversal(debited, parts)
@@ -366,5 +370,5 @@ def test_a_blank_reference_identifies_no_credit():
     assert taken([replace(a_debit(1, 100), reference="")], [blank]) == []
 
 
-def test_a_reference_does_not_identify_a_part_of_a_split_credit():
+def test_debit_that_only_shares_a_reference_does_not_reverse_a_part_of_a_split_credit():
     assert taken([a_debit(1, 100)], [replace(reversible(9, 100), is_part=True)]) == []

@@ -41,7 +41,7 @@ def test_balance_of_one_cent_prevents_an_erasure(account, obstacle):
         ({"is_recovering": True}, "holdfast recover report"),
     ],
 )
-def test_open_business_prevents_an_erasure_without_any_balance(facts, text):
+def test_unfinished_payout_freeze_or_recovery_prevents_erasure_even_without_a_balance(facts, text):
     [obstacle] = obstacles(**facts)
     assert text in obstacle
 

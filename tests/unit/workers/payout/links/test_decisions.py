@@ -20,12 +20,14 @@ def at(time):
         (False, False, "shop_suspended"),
     ],
 )
-def test_only_an_active_shop_with_a_page_gets_a_link(is_shop_active, has_page, reason):
+def test_seller_link_is_refused_if_the_shop_is_suspended_or_its_seller_page_is_disabled(
+    is_shop_active, has_page, reason
+):
     refusal = find_refusal(is_shop_active=is_shop_active, has_page=has_page)
     assert (refusal and refusal.reason) == reason
 
 
-def test_a_link_lasts_30_minutes_from_its_answer():
+def test_seller_link_expires_30_minutes_after_it_is_issued():
     assert decide_expiry(now=at("12:00"), replayed_signed_at_s=None) == at("12:30")
 
 
@@ -37,5 +39,5 @@ def test_a_link_lasts_30_minutes_from_its_answer():
         pytest.param("12:04", "12:30", id="a fast clock at the shop adds nothing"),
     ],
 )
-def test_a_replay_at_noon_does_not_extend_a_link(signed, expires):
+def test_replayed_link_request_does_not_extend_the_links_expiry(signed, expires):
     assert decide_expiry(now=at("12:00"), replayed_signed_at_s=int(at(signed).timestamp())) == at(expires)

@@ -46,7 +46,9 @@ _LOCK_AT = {5: NOON + timedelta(minutes=15), 10: NOON + timedelta(hours=24)}
 
 
 @pytest.mark.parametrize("wrong", list(itertools.product([False, True], repeat=5)))
-def test_first_refusal_in_contract_order_is_reported(wrong: tuple[bool, ...]) -> None:
+def test_request_with_several_faults_is_refused_for_the_first_in_the_documented_order(
+    wrong: tuple[bool, ...],
+) -> None:
     suspended, no_seller, no_destination, locked, bad_seal = wrong
     decision = decide_request(
         shop_active=not suspended,
@@ -86,7 +88,9 @@ def test_each_lockout_is_labelled_with_its_duration():
 
 @pytest.mark.parametrize("destination_known", [True, False])
 @pytest.mark.parametrize("locked", [True, False])
-def test_erased_seller_is_reported_before_unknown_destination_or_lockout(destination_known, locked):
+def test_request_for_an_erased_seller_is_refused_as_erased_whatever_the_destination_or_lockout(
+    destination_known, locked
+):
     decision = decide_request(
         shop_active=True,
         seller_known=True,

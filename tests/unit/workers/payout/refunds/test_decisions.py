@@ -27,7 +27,7 @@ def returns(amount, *left):
         (100_01, [(FIRST, 60_00), (SECOND, 30_00), (THIRD, 10_00)]),
     ],
 )
-def test_a_refund_returns_the_credits_in_order(refund, transfers):
+def test_refund_is_split_over_the_orders_bank_credits_in_sequence_up_to_each_amount(refund, transfers):
     assert returns(refund, 60_00, 30_00, 10_00) == transfers
 
 
@@ -54,11 +54,11 @@ def test_two_refunds_pay_each_payer_the_same_as_one_combined_refund():
         (120_00, [70_00, 0, 30_00]),
     ],
 )
-def test_deduction_uses_up_each_part_before_the_next(amount, taken):
+def test_amount_taken_from_several_balances_empties_each_before_using_the_next(amount, taken):
     assert take_in_order(amount, [70_00, 0, 30_00]) == taken
 
 
-def test_deductions_add_up_and_none_exceeds_its_part():
+def test_amounts_taken_from_several_balances_add_up_and_none_exceeds_its_balance():
     for parts in product(range(4), repeat=3):
         for amount in range(sum(parts) + 1):
             taken = take_in_order(amount, parts)

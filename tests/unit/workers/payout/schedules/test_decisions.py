@@ -36,7 +36,7 @@ def paydays(interval, day):
         *(("monthly", day) for day in (1, 28, 29, 30, 31)),
     ],
 )
-def test_the_nearest_due_dates_are_those_of_the_calendar(interval, day):
+def test_previous_and_next_due_dates_match_the_calendar_for_every_interval(interval, day):
     recurrence = Recurrence(interval, day)
     expected = paydays(interval, day)
     for on in DAYS[40:-40]:
@@ -44,8 +44,11 @@ def test_the_nearest_due_dates_are_those_of_the_calendar(interval, day):
         assert recurrence.first_from(on) == min(due_day for due_day in expected if due_day >= on)
 
 
-def test_the_id_of_a_run_never_changes():
-    """With another id, a run that is replayed after an upgrade would be paid again."""
+def test_id_of_a_scheduled_payout_matches_its_pinned_value():
+    """
+    If a new version derived a different id, a scheduled payout replayed after the upgrade would
+    be paid twice.
+    """
     assert (
         run_id(ScheduleKey("acme", "s-1", "sch-1"), date(2027, 1, 4))
         == "schedule-20270104-a43a80e62cc68d7a94778dfc27dde05d"
@@ -106,7 +109,7 @@ def test_the_next_payday_is_neither_past_nor_already_paid(today, payday):
         pytest.param(19, 18, id="two missed days give one run"),
     ],
 )
-def test_late_run_gets_the_latest_due_date(signed, due):
+def test_late_scheduled_payout_is_assigned_the_most_recent_due_date(signed, due):
     assert MONDAYS.open_due_date(january(signed)) == january(due)
     assert validate(due=due, signed=signed) == january(due)
 

@@ -77,8 +77,11 @@ def test_each_bank_status_causes_the_expected_change_in_each_state(state: Transf
         assert (change and (change.state, change.postings, change.events)) == expected, status
 
 
-def test_only_another_final_status_contradicts_the_first() -> None:
-    """A stale status does not: the transfer moved on between the query and its answer."""
+def test_bank_status_contradicts_a_finished_transfer_only_if_it_is_an_opposite_final_status() -> None:
+    """
+    An outdated status is no contradiction, because the transfer may have progressed between the
+    status query and the bank's response.
+    """
     assert {
         (state, status)
         for state, status in itertools.product(TransferState, BankStatus)
@@ -184,10 +187,13 @@ MINUTE = timedelta(minutes=1)
         (NOON + MINUTE, NOON + MINUTE + timedelta(microseconds=1), AfterRefusal.NOT_EXECUTED),
     ],
 )
-def test_refusal_is_final_after_two_late_never_seen_responses(
+def test_refused_transfer_fails_only_after_the_bank_twice_reports_never_having_seen_it(
     never_seen_at: datetime | None, asked_at: datetime, means: AfterRefusal
 ) -> None:
-    """Two simultaneous queries count as one, and a submission still in transit would make both wrong."""
+    """
+    Both status queries must be made after the submission can no longer be in transit.
+    Two simultaneous queries count as one.
+    """
     assert (
         decide_never_seen(refused_at=NOON, never_seen_at=never_seen_at, asked_at=asked_at, arrival=MINUTE)
         is means
@@ -227,17 +233,17 @@ SENT = Instruction(500, "EUR", "sim/A", None)
         ),
     ],
 )
-def test_an_entry_matches_an_instruction_of_its_account_currency_and_amount(
+def test_statement_entry_matches_a_transfer_by_account_currency_and_amount(
     entry: ReportedEntry, instruction: Instruction, *, is_only_bank: bool, matches: bool
 ) -> None:
     assert matches_instruction(entry, instruction, is_only_bank=is_only_bank) is matches
 
 
-def test_a_return_of_the_whole_amount_matches():
+def test_statement_entry_that_returns_the_whole_amount_matches_its_transfer():
     assert matches_instruction(ReportedEntry(500, "EUR", "sim/A", came_back=True), SENT, is_only_bank=False)
 
 
-def test_a_superseded_attempt_matches_only_the_return_that_is_already_booked():
+def test_superseded_transfer_attempt_matches_a_return_entry_only_if_that_return_is_booked():
     entry = ReportedEntry(475, "EUR", "sim/A", came_back=True)
     superseded = replace(SENT, is_over=True)
     assert not matches_instruction(entry, superseded, is_only_bank=True)

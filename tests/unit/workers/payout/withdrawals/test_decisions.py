@@ -184,7 +184,7 @@ def test_review_is_decided_only_by_two_different_operators_who_agree(
         (None, None, NOON, Reason.COOLING_OFF),
     ],
 )
-def test_pending_withdrawal_reports_the_first_of_several_reasons(
+def test_pending_withdrawal_reports_over_limit_before_under_review_before_cooling_off(
     over_limit: Limit | None, freeze: Freeze | None, until: datetime, reason: Reason
 ) -> None:
     assert KeepPending(over_limit, until, freeze).reason is reason
@@ -233,7 +233,7 @@ def withdraw(amount, available=100_00, **facts):
     [(300_00, 50_00, 250_00), (1000_00, 100_00, 900_00), (80_00, 70_00, 10_00), (80_00, 50_00, 30_00)],
 )
 def test_everything_but_the_holdback_can_be_withdrawn(available, holdback, most):
-    """The amounts are those of docs/shops/holdback.md."""
+    """The amounts are taken from the examples in docs/shops/holdback.md."""
     conditions = Conditions(minimum_minor=10_00, holdback_minor=holdback)
     assert withdraw(most, available, conditions=conditions) == Reserve()
     refusal = withdraw(most + 1, available, conditions=conditions)
@@ -252,7 +252,7 @@ def test_everything_but_the_holdback_can_be_withdrawn(available, holdback, most)
         (9_99, {"available": 5_00, "is_unverified": True, "password_ok": False}, Reason.WRONG_PASSWORD),
     ],
 )
-def test_refusal_reasons_are_checked_in_contract_order(amount, facts, reason):
+def test_withdrawal_refusal_reports_password_then_verification_then_funds_then_minimum(amount, facts, reason):
     assert reason_of(withdraw(amount, conditions=Conditions(minimum_minor=10_00), **facts)) is reason
 
 
@@ -284,7 +284,7 @@ def test_each_withdrawal_counts_towards_the_daily_and_hourly_usage():
     assert Usage().with_one_more(60_00).with_one_more(15_00) == Usage(day_minor=75_00, hour_count=2)
 
 
-def test_a_capped_amount_is_the_largest_that_needs_no_review():
+def test_amount_capped_to_the_withdrawal_limits_is_the_largest_that_exceeds_none():
     for *values, used, count, amount in product(
         (None, 0, 3), (None, 0, 2, 5), (None, 1), (0, 1, 4, 6), (0, 1), range(7)
     ):
@@ -312,8 +312,11 @@ DAILY = Limits(per_day_minor=1000_00)
         (1500_00, -200_00, 0),  # operators have approved a withdrawal over the limit
     ],
 )
-def test_scheduled_run_is_reduced_only_if_it_exceeds_the_whole_daily_limit(run, left_today, paid):
-    """The amounts are those of "Withdrawal limits" in docs/shops/scheduled-payouts.md."""
+def test_scheduled_payout_is_reduced_only_if_it_exceeds_the_whole_daily_limit(run, left_today, paid):
+    """
+    A payout that would fit into an unused daily limit waits instead of being reduced.
+    The amounts are taken from "Withdrawal limits" in docs/shops/scheduled-payouts.md.
+    """
     assert plan_amount(run, [(DAILY, Usage(day_minor=1000_00 - left_today))]) == paid
 
 
@@ -348,7 +351,7 @@ def test_scheduled_run_respects_both_seller_and_shop_limits(limits, usage, used_
         (Limits(per_hour_count=0), 0, False),
     ],
 )
-def test_a_limit_below_the_minimum_allows_no_run(limits, minimum, allowed):
+def test_scheduled_payout_is_impossible_if_a_limit_is_below_the_minimum_withdrawal(limits, minimum, allowed):
     assert allows_minimum([DAILY, limits], minimum) is allowed
 
 
@@ -369,13 +372,18 @@ ASK_THE_BANK = SetAside(None, RecoveryState.UNASKED)
         (50_00, 0, Reserve()),
     ],
 )
-def test_bank_is_queried_if_a_lost_decision_depended_on_a_release(at_restore_point, released_since, decision):
-    """See "Withdrawals that raced a release" in docs/operate/replay.md."""
+def test_replayed_withdrawal_needs_a_bank_query_unless_the_restored_balance_covers_it(
+    at_restore_point, released_since, decision
+):
+    """
+    The original decision was lost in a restore and may have depended on a later escrow release.
+    See "Withdrawals that raced a release" in docs/operate/replay.md.
+    """
     impact = DataLossImpact(may_be_decided=True, released_minor=released_since)
     assert withdraw_50_after_restore(impact, available=at_restore_point + released_since) == decision
 
 
-def test_new_withdrawal_competing_with_a_set_aside_one_needs_a_bank_query():
+def test_withdrawal_needs_a_bank_query_if_one_undecided_since_a_restore_claims_the_same_money():
     assert withdraw_50_after_restore(DataLossImpact(has_rival=True), available=100_00) == ASK_THE_BANK
 
 
@@ -387,7 +395,7 @@ def test_withdrawal_unaffected_by_data_loss_is_decided_by_the_balance(state):
 
 
 @pytest.mark.parametrize("state", [RecoveryState.PAID, RecoveryState.FUNDED])
-def test_withdrawal_already_paid_by_the_bank_waits_for_its_funds_release(state):
+def test_withdrawal_paid_before_a_restore_is_rebooked_only_once_the_balance_covers_it(state):
     impact = DataLossImpact(state)
     assert withdraw_50_after_restore(impact, available=0) == SetAside(state, RecoveryState.PAID)
     assert withdraw_50_after_restore(impact, available=100_00) == Reserve()
@@ -395,11 +403,11 @@ def test_withdrawal_already_paid_by_the_bank_waits_for_its_funds_release(state):
 
 @pytest.mark.parametrize("state", [RecoveryState.UNASKED, RecoveryState.UNPAID])
 @pytest.mark.parametrize("available", [0, 100_00])
-def test_withdrawal_not_known_as_paid_stays_set_aside_at_any_balance(state, available):
+def test_withdrawal_lost_in_a_restore_stays_undecided_unless_the_bank_confirms_paying_it(state, available):
     assert withdraw_50_after_restore(DataLossImpact(state), available=available) == SetAside(state, state)
 
 
-def test_a_lost_rejection_is_repeated_although_the_money_has_arrived():
+def test_withdrawal_refused_for_lack_of_funds_before_a_restore_is_refused_again_despite_funds():
     decision = withdraw_50_after_restore(DataLossImpact(RecoveryState.SHORT), available=100_00)
     assert reason_of(decision) is Reason.INSUFFICIENT_FUNDS
 

@@ -52,7 +52,7 @@ def test_statement_entry_omits_zero_figures():
     }
 
 
-def test_the_api_has_the_fields_of_a_line():
+def test_api_models_have_the_fields_of_a_statement_entry():
     assert set(Movement.model_fields) == NAMES | {"balance"}
     assert set(NeutralMovement.model_fields) == NAMES - {"amount", "withdrawal_id"}
 
@@ -62,7 +62,7 @@ def test_the_csv_file_has_a_column_for_each_field():
 
 
 @pytest.mark.parametrize("figure", BREAKDOWN)
-def test_the_pages_show_each_figure(figure):
+def test_console_and_seller_page_templates_mention_each_amount_of_a_statement_entry(figure):
     console = (CHECKOUT / "holdfast/console/templates/statement.html").read_text()
     assert re.search(rf'"{figure.capitalize()}#".*for name in \([^)]*"{figure}"', console, re.DOTALL)
     assert (

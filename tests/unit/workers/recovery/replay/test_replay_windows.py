@@ -101,7 +101,10 @@ def test_duplicate_event_is_replayed_in_a_later_window() -> None:
 
 
 def test_orders_with_one_reference_are_replayed_in_their_original_sequence() -> None:
-    """The same order is then rejected as the first time."""
+    """
+    The sequence decides which of the two orders is rejected for reusing the reference, and the
+    replay must reject the same one as before.
+    """
     first, second = (
         kept("order.paid", {"order_id": id_, "bank_reference": reference}, event_id=id_)
         for id_, reference in (("o-1", "RF18 5390"), ("o-2", "rf185390"))
@@ -109,7 +112,7 @@ def test_orders_with_one_reference_are_replayed_in_their_original_sequence() -> 
     assert windows([first, second]) == [[first], [second]]
 
 
-def test_withdrawals_between_orders_add_one_window_for_all_sellers() -> None:
+def test_interleaved_orders_and_withdrawals_are_replayed_as_all_orders_then_all_withdrawals() -> None:
     orders = [order(f"o-{number}") for number in range(100)]
     withdrawals = [withdrawal(f"s-{number}") for number in range(100)]
     assert windows([sample for pair in zip(orders, withdrawals, strict=True) for sample in pair]) == [
@@ -122,7 +125,7 @@ def test_debit_is_replayed_after_an_earlier_withdrawal() -> None:
     assert windows([withdrawal("s-1"), debit()]) == [[withdrawal("s-1")], [debit()]]
 
 
-def test_a_debit_overtakes_neither_its_order_nor_its_credit() -> None:
+def test_debit_is_replayed_after_earlier_orders_and_credits_and_before_later_credits() -> None:
     credit, again = (
         kept("bank.credited", {"statement_line": line}, event_id=line) for line in ("l-0", "l-2")
     )
@@ -171,7 +174,9 @@ def test_unreadable_message_has_no_dependencies() -> None:
 
 @pytest.mark.parametrize("seller", ["\x00", "\ud800", "", "x" * 65, 5, None])
 @pytest.mark.parametrize("amount", [True, 1.5, "5", None])
-def test_values_the_database_cannot_query_are_ignored(seller: object, amount: object) -> None:
+def test_withdrawal_with_a_malformed_seller_id_or_amount_is_ignored_in_replay_planning(
+    seller: object, amount: object
+) -> None:
     outside = {"withdrawal_id": "w", "currency": "EUR"}
     for data in (
         outside | {"seller_id": seller, "amount": 5},
@@ -183,7 +188,7 @@ def test_values_the_database_cannot_query_are_ignored(seller: object, amount: ob
 
 
 @given(st.text(max_size=40))
-def test_no_external_timestamp_breaks_a_replay(text: str) -> None:
+def test_arbitrary_timestamp_header_is_parsed_as_a_utc_time_or_ignored(text: str) -> None:
     read = kept("order.paid", {"order_id": "o-1"}, **{"webhook-timestamp": text})
     assert read.signed_at is None or read.signed_at.tzinfo is UTC
 

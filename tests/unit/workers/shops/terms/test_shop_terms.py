@@ -81,7 +81,7 @@ def test_every_term_is_stored_settable_recorded_and_shown(name):
     assert not missing, "\n".join(missing)
 
 
-def test_new_term_is_reported_missing_in_all_eight_places():
+def test_completeness_check_lists_the_eight_places_that_lack_a_new_shop_term():
     assert len(find_missing_places("gift_wrapping")) == 8
 
 
@@ -103,6 +103,9 @@ def test_zero_and_false_turn_a_term_off():
     assert UpdateShop(shop="acme", unpaid_days=0, accept_overpayments=False)._override(before) == _DEFAULTS
 
 
-def test_terms_that_are_off_are_not_reported():
-    """The audit treats any rule that an action record lists as enabled, whatever its value."""
+def test_disabled_shop_terms_are_omitted_from_the_reported_terms():
+    """
+    The audit assumes that every term listed in the record of an operator action is enabled,
+    whatever its value.
+    """
     assert _DEFAULTS.reported() == {"protection_days": 7, "funding": "confirmed", "fee_bps": 0}

@@ -136,7 +136,7 @@ def test_run_delayed_in_the_queue_keeps_its_date_and_amount(market):
     assert market.pay() == [("accepted", "0106", 300)]
 
 
-def test_a_run_is_skipped_while_the_previous_one_is_pending(market):
+def test_scheduled_payout_is_skipped_while_the_previous_one_is_pending(market):
     seller = market.seller(700)
     market.on(0).schedule(seller)
     events = market.plan()
@@ -146,7 +146,7 @@ def test_a_run_is_skipped_while_the_previous_one_is_pending(market):
     assert market.on(7).pay() == market.on(8).pay() == []
 
 
-def test_an_unverified_seller_is_skipped_and_keeps_the_payday(market):
+def test_scheduled_payout_of_an_unverified_seller_is_made_once_the_seller_is_verified(market):
     seller = market.seller(700)
     market.on(0).schedule(seller)
     market.harness.execute(
@@ -157,7 +157,7 @@ def test_an_unverified_seller_is_skipped_and_keeps_the_payday(market):
     assert market.pay() == [("accepted", "0104", 700)]
 
 
-def test_runs_held_back_by_a_daily_limit_follow_the_next_day(market):
+def test_scheduled_payouts_over_the_shops_daily_limit_are_made_the_next_day(market):
     sellers = [market.seller(1_000) for _ in range(3)]
     set_limits(market.harness, market.shop, scope="sellers", per_withdrawal=600)
     set_limits(market.harness, market.shop, scope="shop", per_day=1_200)
@@ -173,7 +173,7 @@ def test_runs_held_back_by_a_daily_limit_follow_the_next_day(market):
 
 
 @pytest.mark.parametrize(("second_has", "is_paid"), [(100_000, 100_000), (300_000, 100_050)])
-def test_run_waits_a_day_instead_of_paying_a_limits_small_remainder(market, second_has, is_paid):
+def test_scheduled_payout_waits_a_day_if_little_of_the_daily_limit_is_left(market, second_has, is_paid):
     set_limits(market.harness, market.shop, scope="shop", per_day=100_050)
     for hour, seller in enumerate([market.seller(100_000), market.seller(second_has)]):
         market.on(hour / 24).schedule(seller, "monthly", 4)

@@ -48,7 +48,7 @@ MENTIONED = Mentioned(sharing={"ann"}, reset={"bob"}, key_revoked_at=MONDAY)
         ("carol", ReviewWarning(Cause.KEY_REVOKED, MONDAY)),
     ],
 )
-def test_warning_that_the_proposal_mentioned_keeps_the_withdrawal_in(seller_id, warning):
+def test_withdrawal_stays_in_the_batch_if_its_warning_was_shown_in_the_batch_proposal(seller_id, warning):
     assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == set()
 
 
@@ -60,29 +60,29 @@ def test_warning_that_the_proposal_mentioned_keeps_the_withdrawal_in(seller_id, 
         ("carol", ReviewWarning(Cause.KEY_REVOKED, TUESDAY)),
     ],
 )
-def test_warning_that_arose_after_the_proposal_leaves_the_withdrawal_out(seller_id, warning):
+def test_withdrawal_is_excluded_from_the_batch_if_its_warning_arose_after_the_proposal(seller_id, warning):
     assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == {warning.cause}
 
 
-def test_exceeded_shop_limit_needs_no_mention_in_the_proposal():
+def test_withdrawal_over_the_shop_limit_stays_in_the_batch_even_if_the_proposal_omits_that():
     warning = ReviewWarning(Cause.SHOP_LIMIT)
 
     assert find_reasons("ann", FACTS, [warning], MENTIONED) == set()
 
 
-def test_name_mismatch_leaves_the_withdrawal_out_before_any_proposal():
+def test_withdrawal_with_a_name_mismatch_is_excluded_when_a_batch_is_proposed():
     warning = ReviewWarning(Cause.NAME_MISMATCH)
 
     assert find_reasons("ann", FACTS, [warning], mentioned=None) == {"name_mismatch"}
 
 
-def test_withdrawal_whose_review_has_begun_is_left_out():
+def test_withdrawal_already_under_individual_review_is_excluded_from_the_batch():
     facts = replace(FACTS, has_review=True)
 
     assert find_reasons("ann", facts, [], mentioned=None) == {"review_begun"}
 
 
-def test_proposed_rejection_is_not_also_reported_as_a_begun_review():
+def test_withdrawal_proposed_for_rejection_is_excluded_for_that_reason_alone():
     facts = replace(FACTS, has_review=True, is_rejection_proposed=True)
     warning = ReviewWarning(Cause.REJECTION_PROPOSED)
 

@@ -66,7 +66,10 @@ def facts(**given):
 
 
 def test_review_facts_have_no_default_values():
-    """A fact that the query omits would otherwise mean "no warning"."""
+    """
+    With a default, a field that the database query forgot to fill would silently mean that there
+    is no warning.
+    """
     optional = [
         fact.name
         for fact in fields(ReviewFacts)
@@ -80,7 +83,7 @@ def causes(*arguments):
 
 
 @pytest.mark.parametrize("stored", STORED)
-def test_stored_review_cause_hides_no_other_warning(stored):
+def test_review_shows_every_current_warning_as_well_as_the_stored_reason_for_review(stored):
     for cause, given in FACTS.items():
         assert causes(facts(stored_cause=stored, **given)) == {stored, cause}
     checks = AccountChecks(is_name_mismatch=True, is_refused=True, shared_with=["bob"])
@@ -108,7 +111,7 @@ def test_warning_shows_events_from_the_last_30_days_or_since_the_request(
     assert found == ({cause} if is_shown else set())
 
 
-def test_second_password_change_voids_a_proposal_unlike_a_limit_or_freeze():
+def test_password_change_after_a_proposal_is_a_new_warning_unlike_a_limit_or_freeze():
     seen = find_warnings(facts(password_replaced_at=NOW - timedelta(hours=1)))
     later = facts(**FACTS["password_changed"], **FACTS["seller_limit"], **FACTS["frozen"])
     assert find_unseen(seen, seen) == []
@@ -122,7 +125,7 @@ def test_shared_account_warning_lists_ten_sellers_and_counts_the_others():
     assert warning.detail == "a, b, c, d, e, f, g, h, i, j and 2 more"
 
 
-def test_batch_approves_only_exceeded_limits_and_warnings_that_it_displays():
+def test_batch_may_approve_only_limit_password_reset_shared_account_and_revoked_key_warnings():
     approved = {cause for cause in Cause if not find_reasons("ann", facts(), [ReviewWarning(cause)], None)}
     limits = {"per_withdrawal", "per_day", "per_hour", "shop_limit"}
     assert approved == limits | {"password_reset", "shared_account", "key_revoked"}

@@ -3,19 +3,19 @@
 from workers.payout.withdrawals.reviews.decisions import Cause, ReviewWarning, name_sellers, summarize
 
 
-def test_ten_sellers_are_all_named_without_a_count():
+def test_warning_about_ten_sellers_lists_all_of_them():
     sellers = list("abcdefghij")
 
     assert name_sellers(sellers) == "a, b, c, d, e, f, g, h, i, j"
 
 
-def test_eleventh_seller_is_counted_instead_of_named():
+def test_warning_about_eleven_sellers_lists_ten_and_says_one_more():
     sellers = list("abcdefghijk")
 
     assert name_sellers(sellers) == "a, b, c, d, e, f, g, h, i, j and 1 more"
 
 
-def test_summary_puts_the_word_limit_only_before_stored_limits():
+def test_warning_summary_prefixes_per_day_with_the_word_limit_but_not_other_causes():
     warnings = [
         ReviewWarning(Cause.RESET_REQUESTED),
         ReviewWarning(Cause.PER_DAY),
