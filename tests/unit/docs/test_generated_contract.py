@@ -187,9 +187,8 @@ def test_more_example_events_are_extracted_from_the_docs_than_there_are_event_ty
     assert len(DOCUMENTED_EVENTS) > len(TYPES)
 
 
-@pytest.mark.parametrize(("where", "event"), DOCUMENTED_EVENTS, ids=[where for where, _ in DOCUMENTED_EVENTS])
-def test_documented_event_matches_its_schema(where: str, event: dict[str, Any]) -> None:
-    assert where
+@pytest.mark.parametrize("event", [pytest.param(event, id=where) for where, event in DOCUMENTED_EVENTS])
+def test_documented_event_matches_its_schema(event: dict[str, Any]) -> None:
     schema = event_schema(event["type"])
     if event["data"] == {}:  # shown for its envelope only
         schema["properties"]["data"] = {}

@@ -92,9 +92,9 @@ def test_refund_is_not_imported_unless_its_parts_match_the_banks_amount_and_the_
 
 
 @pytest.mark.parametrize("parts", [["s-1"], ["s-1=0"], ["s-1=-1"], ["=1"], ["s-1=1", "s-1=2"], ["s-1=1.5"]])
-def test_malformed_or_repeated_refund_part_is_a_usage_error(
-    cli: Holdfast, bank: ListingBank, parts: list[str]
-) -> None:
-    assert bank
+@pytest.mark.usefixtures("bank")
+def test_malformed_or_repeated_refund_part_is_a_usage_error(cli: Holdfast, parts: list[str]) -> None:
     named = ("recover", "adopt", "refund", "--shop", "s", "--refund", "r", "--order", "o", *WHY)
-    assert cli(*named, *[argument for part in parts for argument in ("--part", part)]).exit_code == 2
+    ran = cli(*named, *[argument for part in parts for argument in ("--part", part)])
+    assert ran.exit_code == 2
+    assert "--part" in ran.err.splitlines()[-1]

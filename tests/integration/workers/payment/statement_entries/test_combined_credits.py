@@ -95,11 +95,15 @@ def test_refund_fails_if_one_of_its_transfers_fails_and_the_retry_sends_only_one
     assert "refund.failed" not in types(order.harness.emitted)
     order.harness.fire_timers("check_credit_return")
     assert refund_state(order.harness, refund) == "failed"
-    tried = order.sent
-    assert tried == [(2, 1_000), (1, 3_000), (0, 6_000)]
+    submitted_ids = [instruction.end_to_end_id for instruction in order.bank.submitted]
+    assert order.sent == [(2, 1_000), (1, 3_000), (0, 6_000)]
+    rejected_minor = order.harness.value(
+        "SELECT amount_minor FROM credit_returns WHERE end_to_end_id = ANY(:ids) AND state = 'failed'",
+        ids=submitted_ids,
+    )
     order.retry(refund)
-    [again] = order.sent
-    assert again in tried
+    [(_, resent_minor)] = order.sent
+    assert resent_minor == rejected_minor
     assert refund_state(order.harness, refund) == "settled"
 
 

@@ -205,6 +205,9 @@ def test_concurrent_workers_given_conflicting_final_bank_statuses_emit_only_one_
         emitted.type for emitted in harness.emitted if emitted.type in {"payout.settled", "payout.failed"}
     ]
     assert len(final_events) == 1
+    accounts = balance(harness.engine, platform.shop, seller)
+    del accounts["received"]
+    assert accounts == (PAID_OUT if final_events == ["payout.settled"] else BACK)
 
 
 def test_contradicting_final_status_moves_nothing_and_is_reported(pay_out: PayOut) -> None:
