@@ -122,7 +122,10 @@ def test_overpayment_covers_a_dispute_while_the_named_seller_bears_a_refund():
 
 
 def test_refund_naming_a_seller_is_not_charged_until_its_report_entry_is_booked():
-    """The provider has settled B's refund but not A's, so A bears only a share of the lost dispute."""
+    """
+    Seller A's refund of 10.00 is notified but not yet in a settlement report, so it is not
+    deducted. A loses only 15.00, a proportional share of a separate chargeback of 20.00.
+    """
     cart = Cart()
     cart.request_refund(B=20_00)
     cart.notify("declared", "refund refunded", 20_00)
@@ -175,7 +178,7 @@ def test_report_entry_of_a_failed_refund_is_not_matched_to_a_shop_requested_refu
     assert cart.sellers_keep() == {"A": 40_00, "B": 30_00}
 
 
-def test_refund_naming_no_seller_is_shared_if_the_shop_did_not_request_it():
+def test_refund_made_at_the_provider_without_naming_a_seller_is_split_among_the_sellers():
     """
     After A's requested refund, each seller has 40.00 left and bears 5.00 of the dashboard refund.
     B's failed refund was never deducted, so it costs B nothing.

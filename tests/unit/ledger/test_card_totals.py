@@ -283,7 +283,10 @@ def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
 
 
 def test_shop_requested_refund_is_charged_once_although_its_notice_also_names_the_seller():
-    """A's refund is both requested and notified, but costs A only 20.00; the chargeback falls on B."""
+    """
+    Seller A's refund of 20.00 is requested by the shop and also named in the provider's notice,
+    but is deducted once. A separate chargeback of 20.00 is deducted from seller B alone.
+    """
     order = Cart()
     order.request_refund(A=20_00)
     order.notify("declared", "refund refunded", 20_00, A=20_00)

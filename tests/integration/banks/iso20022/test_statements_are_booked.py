@@ -309,8 +309,9 @@ def test_stored_batch_breakdown_is_encrypted_reencrypted_and_expires(bank):
 @pytest.mark.parametrize("is_read", [True, False], ids=["read", "still waiting"])
 def test_batch_split_by_a_late_breakdown_is_republished_with_its_reversal_after_a_restore(bank, is_read):
     """
-    Holdfast may have booked the batch as a whole, so publishing its parts without the reversal
-    would book the money twice. The order must not depend on the files' modification times.
+    The batch entry may already be booked as one amount, so it must be reversed before its parts
+    are published, or the money is booked twice. That sequence must hold even if the breakdown
+    file has an older modification time than the statement.
     """
     day = statement("0", "30", entry("30.00", size(2), reference="R-1"))
     bank.receive("day.xml", day)

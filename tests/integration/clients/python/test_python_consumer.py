@@ -467,7 +467,7 @@ def test_client_warns_when_it_stores_a_funding_event_that_nothing_reads(queue, c
 
 
 @pytest.mark.filterwarnings("error::RuntimeWarning")
-def test_client_does_not_warn_if_another_client_reads_its_store(queue):
+def test_no_unread_event_warning_if_another_client_consumes_from_the_same_event_store(queue):
     with Client.from_file(queue.file) as loop, Client.from_file(queue.file) as web:
         assert list(loop.events(idle_seconds=0)) == []
         queue.put("a")

@@ -58,7 +58,7 @@ def test_migrate_carries_over_pending_approvals_once_but_not_rejected_ones(staff
     assert staff.unapproved() == set()
 
 
-def test_approval_from_before_logins_migrates_only_if_an_operator_gave_it(staff):
+def test_legacy_first_approval_becomes_a_proposal_only_if_its_author_is_a_known_operator(staff):
     harness = staff.harness
     shops = {}
     harness.execute("UPDATE deployment SET proven_since = NULL")

@@ -224,7 +224,7 @@ def test_batch_warns_of_every_reset_even_after_a_refused_approval(shop, staff, m
     assert shop.cleared() == {"ann", "bob"}
 
 
-def test_batch_proposed_by_the_previous_version_excludes_a_withdrawal_with_an_unshown_reset(shop):
+def test_legacy_batch_approval_skips_a_withdrawal_whose_password_reset_warning_was_not_shown(shop):
     shop.enrol("bob")
     shop.withdraw("bob")
     reset_without_a_check(shop, "ann")

@@ -65,7 +65,7 @@ def test_migrating_a_blank_database_stores_the_day_length_and_creates_keys(
     assert holdfast("keys", "public", "--json").json["keys"] == keys
 
 
-def test_migrate_refuses_a_different_protection_day_length(
+def test_migrate_refuses_to_change_the_stored_protection_day_seconds_setting(
     holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch, engine: Engine
 ) -> None:
     assert holdfast("migrate").exit_code == 0

@@ -40,7 +40,7 @@ def finish(office, ada, ben):
     return finish
 
 
-def test_every_form_has_its_required_fields_and_no_shell_wording(ada):
+def test_every_form_enforces_its_required_fields_and_shows_no_command_line_terms(ada):
     for name, form in FORMS.items():
         required = {option for option, field in form.kind.model_fields.items() if field.is_required()}
         assert required <= {field.option for field in form.fields}, name

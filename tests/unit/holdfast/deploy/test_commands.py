@@ -179,7 +179,7 @@ def test_init_reports_a_broker_used_by_another_installation_and_advises_another_
     assert "set HOLDFAST_DATABASE_SCHEMA" in refusal
 
 
-def test_init_advises_a_password_reset_only_if_the_folder_still_has_the_set_up_secrets(tmp_path):
+def test_init_advises_resetting_lost_passwords_only_if_the_set_up_env_file_exists(tmp_path):
     in_use = InUse(["x_owner", "x_escrow_login"], ["holdfast-operator", "holdfast-escrow"], has_schema=True)
     assert "ALTER ROLE" not in refusal_of_secrets(tmp_path, in_use)
     (tmp_path / "set-up.env").write_text(

@@ -94,7 +94,10 @@ def test_last_matching_key_is_tried_first_against_all_ten_signatures(monkeypatch
 def test_valid_second_signature_is_accepted_for_any_mix_of_eight_hmac_and_ed25519_keys(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """HMAC and Ed25519 keys share one limit on checks, which must still allow reaching the last key."""
+    """
+    The number of signature verifications per message is capped, for HMAC and Ed25519 keys
+    together. The cap must be high enough to try the second signature against the last key.
+    """
     stranger = Ed25519PrivateKey.generate()
     for hmacs in range(8):
         secrets = [

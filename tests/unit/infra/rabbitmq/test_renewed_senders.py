@@ -30,7 +30,7 @@ def test_renewal_grants_the_current_event_types_of_the_users_scopes(release, sco
     assert list(renewed_senders(rights_of(user))) == []
 
 
-def test_renewal_adds_no_new_scope():
+def test_updating_a_broker_users_permissions_grants_no_event_type_outside_its_scopes():
     first = user_with("acme", ["dispute.opened", "dispute.resolved", "order.paid", "refund.requested"])
     assert list(renewed_senders(rights_of(first))) == [shop_user("acme", {"orders"})]
 

@@ -91,7 +91,7 @@ def test_an_inbound_message_that_matches_nothing_goes_to_quarantine(name: str) -
     assert topology.Binding(topology.UNROUTED_EXCHANGE, topology.QUARANTINE_QUEUE, "") in WANTED.bindings
 
 
-def test_only_the_delay_ladder_is_bound_to_the_delivery_exchange() -> None:
+def test_only_the_last_delay_exchange_is_bound_to_the_delivery_exchange() -> None:
     """The attempt header is trusted on messages from this exchange, so no external message may reach it."""
     sources = {binding.source for binding in WANTED.bindings if binding.destination == DELIVER_EXCHANGE}
     assert sources == {"holdfast.delay.rung.0"}

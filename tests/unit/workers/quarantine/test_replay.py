@@ -130,8 +130,8 @@ THROUGH_A_RUNG = {"body": AN_ORDER, "exchange": "holdfast.delay.rung.0"}
 @pytest.mark.parametrize("queue", ["payment.intake", "quarantine"])
 def test_event_quarantined_after_a_delayed_retry_is_replayed_with_its_type_as_routing_key(queue: str) -> None:
     """
-    The `quarantine` case is the same message after an earlier replay under the routing key of
-    the delay queues.
+    With queue="quarantine", the event was already replayed once with the delay queues' routing
+    key instead of its type, and was quarantined again.
     """
     message = replayed_message(
         a_record(**THROUGH_A_RUNG, queue=queue, routing_key=ladder_key("payment.intake"))

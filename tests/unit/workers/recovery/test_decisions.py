@@ -93,7 +93,7 @@ def test_transfer_that_may_not_have_been_sent_is_no_discrepancy_if_the_bank_lack
     assert list(compare_transfers([known(state)], [])) == []
 
 
-def test_different_amount_at_the_bank_needs_a_decision() -> None:
+def test_transfer_amount_that_differs_between_database_and_bank_is_flagged_for_review() -> None:
     (decision,) = compare_transfers([known("submitted")], [listed(BankStatus.SETTLED, amount=99)])
     assert decision.what is DiscrepancyKind.OTHER_AMOUNT
 

@@ -256,6 +256,6 @@ def test_period_start_at_funding_cannot_be_combined_with_announced_funding(harne
             execute(harness, command)
 
 
-def test_period_start_at_funding_is_refused_until_the_upgrade_is_finalized(harness):
+def test_option_to_start_the_hold_period_at_funding_is_refused_until_the_upgrade_is_finalized(harness):
     with unfinalized(harness.engine, "0090"), pytest.raises(CommandFailed, match="migrate --finalize"):
         a_shop(harness, period_starts="funding")

@@ -221,7 +221,7 @@ def test_concurrent_funding_books_the_order_and_its_fee_once(shop, rival):
     assert shop.balances() == {"bank_cash": -4_900, "available": 4_500, "fees": 400}
 
 
-def test_shop_is_notified_each_time_the_missing_deposit_grows(shop):
+def test_shop_is_asked_for_a_deposit_each_time_its_uncovered_provider_fees_increase(shop):
     for _ in range(2):
         shop.settle(line("payment", shop.order(), fee=200))
         scan(shop.harness)

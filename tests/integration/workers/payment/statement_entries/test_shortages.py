@@ -339,7 +339,7 @@ def test_escrow_role_has_the_grants_to_reinstate_a_refund_offset_against_an_unde
             assert find_platform_balance(connection, shop.id, "CNY").fees_minor == 100
 
 
-def test_refund_offset_against_an_underpayment_is_sent_in_two_parts_as_the_buyer_pays_more(
+def test_refund_withheld_for_an_underpayment_is_paid_out_as_later_credits_cover_the_shortage(
     make_harness, shop
 ):
     bank, order = a_netted_order_charged_back(make_harness, shop, 8_000)

@@ -145,7 +145,7 @@ WON = notice("dispute won", 0, 60_00, case="won")
         ([LATER], totals(paid=60_00, declared=40_00), "later"),
     ],
 )
-def test_card_case_freezes_holds_while_it_is_open_or_its_report_entry_is_not_booked(notices, booked, frozen):
+def test_holds_are_frozen_while_a_card_dispute_is_open_or_a_refund_or_chargeback_is_unbooked(notices, booked, frozen):
     cases = decide_cases(notices, CART, "EUR")
     requested = {"A": 0, "B": booked.declared_minor + booked.reimbursed_minor}
     outlook = Outlook({"A": 60_00, "B": 40_00 - requested["B"]}, requested, {"A": 0, "B": 0}, {})
