@@ -276,7 +276,7 @@ def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, s
 
 
 @pytest.mark.release
-def test_five_wrong_passwords_lock_the_seller_and_the_exit_link_ends_the_session(
+def test_five_wrong_passwords_lock_the_seller_and_exit_link_ends_session(
     open_tab, page, shop, funded_sellers
 ):
     phone = Phone(open_tab, page.url, page.a_link(shop, funded_sellers[2], locale="de"), "de")

@@ -411,7 +411,7 @@ def test_a_reload_does_not_create_a_second_passkey(visit, shop):
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
-def test_reset_after_a_lost_phone_sets_a_new_password_and_a_new_passkey(visit, system, shop, language):
+def test_reset_after_a_lost_phone_sets_a_new_password_and_passkey(visit, system, shop, language):
     seller = fresh("s")
     phone = visit(shop, seller, language)
     enrol(phone).remove()

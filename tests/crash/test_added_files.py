@@ -177,7 +177,7 @@ def test_added_statement_is_booked_once_after_a_restore_to_any_step(story, step,
     assert story.lines() == published
 
 
-def test_added_statement_is_not_booked_again_when_a_restore_brings_back_its_rows(story):
+def test_statement_is_not_rebooked_when_a_restore_brings_back_its_rows(story):
     story.take(STEPS[:-1])
     restore = back_up(story.bank)
     story.delete()

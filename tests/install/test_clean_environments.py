@@ -42,5 +42,5 @@ def test_client_installs_without_the_engine(programs, tmp_path):
 
 
 @pytest.mark.timeout(900)
-def test_demo_pays_out_even_if_local_packages_have_the_names_of_holdfasts_packages(programs, tmp_path):
+def test_demo_pays_out_even_if_local_package_names_clash_with_holdfasts(programs, tmp_path):
     assert_demo_pays_out(programs["wheel"] / "holdfast", tmp_path)

@@ -193,9 +193,7 @@ def test_backup_keeps_deleted_statements_and_includes_ssh_keys(installation, mac
     assert machine.run(unpack, installation.backup_key.encode()) == f"{commit}ssh-ed25519 ADA\n"
 
 
-def test_restore_rehearsal_fails_without_the_backup_key_or_a_fifth_of_the_disk_free(
-    installation, shell, machine
-):
+def test_restore_rehearsal_fails_without_the_backup_key_or_enough_disk_space(installation, shell, machine):
     other_key = machine.run("age-keygen | tail -1")
     assert "does not open" in shell.type(f"{SCRIPT} rehearse", given=other_key, exit_code=1)
     machine.run(_SHRINK_THE_DISK)

@@ -66,7 +66,7 @@ class Release(NamedTuple):
         return f"/opt/holdfast/venv-{self.commit[:12]}"
 
 
-def test_version_0_10_upgrades_and_backups_from_before_and_during_the_upgrade_restore(tmp_path):
+def test_backups_from_before_and_during_an_upgrade_from_0_10_restore(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
     make_repository(repository)

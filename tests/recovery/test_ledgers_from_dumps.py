@@ -117,7 +117,7 @@ def test_ledger_from_a_dump_is_detected_and_correct_after_rollup_rebuild(
 
 @pytest.mark.release
 @pytest.mark.timeout(240)
-def test_rollup_rebuild_needs_the_owner_login_and_leaves_no_posting_out_of_the_hash_chain(
+def test_rollup_rebuild_leaves_no_posting_out_of_the_hash_chain(
     database_url: str, young_server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """

@@ -103,7 +103,7 @@ def test_payouts_resume_automatically_if_the_connectors_folders_survive_the_rest
 
 
 @pytest.mark.release
-def test_payouts_stay_stopped_after_a_complete_replay_if_the_connectors_folder_is_outdated(site):
+def test_payouts_stay_stopped_after_a_replay_if_the_connectors_folder_is_outdated(site):
     """
     The database and the connector's folder are restored from backups, while the broker survives
     with the statement's debits. Payouts resume once operators confirm the bank's list of payments.

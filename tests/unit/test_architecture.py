@@ -182,7 +182,7 @@ def test_shared_sql_predicate_is_not_copied_to_other_modules(pattern, homes):
     assert found == {*homes, "accounting/audit/invariants/conditions.py"}
 
 
-def test_shared_sql_expressions_appear_only_in_the_facts_module_audit_and_table_definitions():
+def test_shared_sql_expressions_appear_only_in_facts_audit_and_table_modules():
     spelled = re.compile(
         r"coalesce\(\S*open_minor,|amount_minor - \S*refunded_minor|funded_at IS (NOT )?NULL"
     )

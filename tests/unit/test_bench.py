@@ -52,7 +52,7 @@ for rounds in ([report.Round(512, 50)], []):
 
 
 @pytest.mark.system
-def test_results_table_refers_to_the_repeated_runs_instead_of_giving_a_second_headline_rate():
+def test_results_table_refers_to_repeated_runs_instead_of_giving_a_second_rate():
     printed = subprocess.check_output([sys.executable, "-c", _REPORT], cwd=CHECKOUT / "bench", text=True)
     with_rounds, without_rounds, _ = printed.split("\0")
     assert "| Holdfast | 1 | interleaved | 4,680 |  | see the rounds | 855 |" in with_rounds
@@ -76,7 +76,7 @@ def test_confidence_interval_covers_the_true_ratio_in_95_percent_of_runs(rounds)
     assert hits / 2000 == pytest.approx(0.95, abs=0.015)
 
 
-def test_speed_ratio_has_no_confidence_interval_for_one_run_and_is_undefined_at_zero_rate():
+def test_speed_ratio_for_a_single_run_has_no_confidence_interval():
     assert ratio_of([3], [2]) == (pytest.approx(1.5), None)
     assert ratio_of([0], [2]) is ratio_of([2], [0]) is None
 

@@ -21,9 +21,7 @@ def run(module, *arguments, monkeypatch):
     return ended.value.code
 
 
-def test_keygen_prints_the_same_key_under_the_simulated_banks_old_and_new_module_names(
-    tmp_path, monkeypatch, capsys
-):
+def test_simulated_banks_keygen_prints_the_same_key_under_both_module_names(tmp_path, monkeypatch, capsys):
     for module in ("infra.local.bank", "banks.simulated"):
         assert run(module, "keygen", str(tmp_path / "bank.key"), monkeypatch=monkeypatch) == 0
     old, new = capsys.readouterr().out.split()

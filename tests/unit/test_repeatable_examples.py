@@ -26,9 +26,7 @@ def test_hypothesis_draws_the_same_examples_in_every_run():
     assert draw() == draw()
 
 
-def test_importing_a_module_does_not_change_the_examples_hypothesis_generates_for_a_seed(
-    tmp_path, monkeypatch
-):
+def test_importing_a_module_does_not_change_hypothesis_examples_for_a_seed(tmp_path, monkeypatch):
     before = draw(seed(1))
     (source := tmp_path / "limits.py").write_text("LIMIT = 1_000_123_456\n")
     module = ModuleType("limits")

@@ -160,7 +160,7 @@ def test_command_tests_all_run_in_the_suite_that_checks_audit_coverage():
     assert {suite_of(file) for file in files} == {audited_commands.SUITE}
 
 
-def test_sandbox_variables_are_removed_from_the_environment_and_the_callers_own_are_kept(tmp_path):
+def test_sandbox_environment_variables_are_removed_and_the_callers_own_are_kept(tmp_path):
     (tmp_path / "postgres").mkdir()
     (tmp_path / "postgres/ports.json").write_text(json.dumps({"postgres": 54_321}))
     given = {"HOLDFAST_BROKER_URL": "amqp://ada@127.0.0.1:5672/tests"}

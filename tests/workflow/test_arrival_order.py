@@ -139,7 +139,7 @@ def test_refund_waits_for_queued_orders_before_being_rejected_as_unknown_order(s
 
 
 @pytest.mark.release
-def test_dispute_that_fails_processing_blocks_the_release_but_a_forged_dispute_does_not(system):
+def test_dispute_that_fails_processing_blocks_release_but_a_forged_one_does_not(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
     other = an_order()

@@ -164,7 +164,7 @@ def test_message_with_several_signatures_is_accepted_if_one_is_valid(system: Sys
     shop.wait_for_event("order.held", order_id=order["order_id"])
 
 
-def test_order_with_unknown_attributes_is_held_once_when_resent_in_another_json_layout(
+def test_order_resent_in_another_json_layout_is_held_once(
     system: System,
 ) -> None:
     shop = system.a_shop()

@@ -89,7 +89,7 @@ def test_quarantine_records_only_a_sender_authenticated_by_signature_or_broker(
 
 
 @pytest.mark.parametrize("queue", ["payment.bank", "payout.withdrawal", "escrow.dispute", "payout.seller"])
-def test_copy_of_an_order_published_to_another_queue_is_quarantined_and_not_held_again(
+def test_order_copied_to_another_queue_is_quarantined_and_not_held_again(
     system: System, shop: Shop, queue: str
 ) -> None:
     """The copy bypasses the exchange and is published directly to the queue."""

@@ -92,7 +92,7 @@ def every_request(client):
 # --- answers ---
 
 
-def test_seller_credit_rejected_as_over_limit_needs_a_new_idempotency_key_after_a_limit_rise(system, api):
+def test_credit_rejected_as_over_limit_needs_a_new_idempotency_key_to_succeed(system, api):
     shop, signer = an_http_shop(system, api)
     order = shop.order()
     key = fresh("e")
@@ -466,7 +466,7 @@ def test_a_signed_event_is_passed_on_byte_for_byte(system, api, shop, signer):
     ] == [message.body]
 
 
-def test_response_to_a_signed_batch_lists_each_events_acceptance_or_rejection_in_order(api, shop, signer):
+def test_signed_batch_is_answered_with_each_events_outcome_in_order(api, shop, signer):
     orders = [shop.order(), shop.order(bank_reference="without the prefix"), shop.order()]
     events = [signer.event("order.paid", order) for order in orders]
     answer(post_signed(api, signer.message(events[0])), "order.held")

@@ -28,7 +28,7 @@ def report(system, provider, *lines):
     system.buyers_pay({"bank_reference": settlement_id, "amount": data["net"], "currency": data["currency"]})
 
 
-def test_card_dispute_lost_while_the_shop_is_suspended_charges_only_the_named_seller(system, api):
+def test_card_dispute_lost_during_shop_suspension_charges_only_the_named_seller(system, api):
     (shop, signer) = an_http_shop(system, api, "--fee-bps", "1000")
     provider = fresh("psp")
     system.holdfast("provider", "add", provider, "--shop", signer.id, "--format", "generic")

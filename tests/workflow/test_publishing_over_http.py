@@ -93,7 +93,7 @@ def test_dispute_behind_an_order_backlog_freezes_its_hold_without_waiting(
     wait_until(lambda: count_holds(system, orders, "held") == backlog, "all orders are booked")
 
 
-def test_publishing_a_rejected_dispute_raises_nothing_and_emits_a_rejection_event_each_time(shop, publisher):
+def test_publishing_a_rejected_dispute_emits_a_rejection_each_time_without_raising(shop, publisher):
     dispute = {"dispute_id": fresh("x"), "order_id": fresh("o"), "reason": "It came broken."}
     event_id = fresh("e")
     for copies in (1, 2):
@@ -101,9 +101,7 @@ def test_publishing_a_rejected_dispute_raises_nothing_and_emits_a_rejection_even
         shop.wait_for_copies(copies, "dispute.rejected", event_id=event_id)
 
 
-def test_invalid_data_or_unknown_api_key_fails_a_publish_and_invalid_data_is_not_retried(
-    shop, shop_file, publisher, engine, tmp_path
-):
+def test_publish_fails_for_invalid_data_or_an_unknown_api_key(shop, shop_file, publisher, engine, tmp_path):
     order = an_order(shop) | {"currency": "EURO"}
     with pytest.raises(InvalidData, match="currency"):
         publisher.publish("order.paid", order)
@@ -137,7 +135,7 @@ def test_respond_async_is_honoured_among_other_prefer_values(system, api, shop):
 
 
 @pytest.mark.parametrize("fields", [{}, {"reason": "x" * 199 + "\ud83d and more"}], ids=["none", "long"])
-def test_dispute_with_a_missing_or_overlong_reason_is_accepted_and_freezes_its_hold_once(
+def test_dispute_with_a_missing_or_overlong_reason_still_freezes_its_hold_once(
     system, api, shop, publisher, fields
 ):
     order = an_order(shop)

@@ -148,7 +148,7 @@ def test_message_stays_in_the_queue_if_the_store_fails(shop):
     assert shop.client().wait(event_id).type == "order.held"
 
 
-def test_event_that_fails_signature_verification_is_delivered_once_the_keys_file_is_fixed(shop):
+def test_event_failing_signature_verification_is_delivered_once_the_keys_file_is_fixed(shop):
     right = shop.holdfast_keys.read_text()
     stale = json.loads(right)
     for jwk in (jwk for jwk in stale["keys"] if jwk["use"] == "sig"):
@@ -259,7 +259,7 @@ def test_client_normalizes_numeric_ids_lower_case_currencies_and_null_fields_bef
 
 
 @pytest.mark.release
-def test_old_reference_prefix_is_refused_for_new_orders_but_kept_for_resent_accepted_ones(system, shop):
+def test_old_reference_prefix_is_refused_for_new_orders_but_kept_for_resends(system, shop):
     prefix = f"N{shop.id[1:]}"
     old = shop.client(reference_prefix=shop.id)
     new = shop.client(reference_prefix=prefix)

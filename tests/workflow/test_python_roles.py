@@ -84,7 +84,7 @@ def test_request_returns_the_answer_or_raises_the_matching_error(shop, api):
 
 
 @pytest.mark.parametrize(("scope", "reason"), [("orders", "bad_signature"), ("sellers", "wrong_scope")])
-def test_with_a_revoked_or_wrongly_scoped_key_request_raises_and_publish_is_quarantined(
+def test_revoked_or_wrongly_scoped_key_makes_requests_raise_and_quarantines_publishes(
     system, shop, api, scope, reason
 ):
     file = shop.folder / "old.key"

@@ -143,7 +143,7 @@ def test_a_link_needs_a_key_of_scope_sellers(system, api, shop):
     problem(httpx.post(f"{api.url}/v1/seller-links", json={}, trust_env=False), 401)
 
 
-def test_seller_pages_signing_key_can_enrol_only_a_seller_who_was_issued_a_link(shop):
+def test_seller_pages_key_can_enrol_only_sellers_who_were_issued_a_link(shop):
     seller = fresh("s")
     assert send(shop, enrolment(shop, seller)) == ("seller.rejected", "no_link")
     token_of(ask(shop.http, seller))
@@ -171,7 +171,7 @@ def test_page_key_is_refused_for_other_event_types_and_shop_ids(system, api, sho
     assert {post_signed(api, message).status_code for message in (*messages, enrolment(shop, "s-1"))} == {403}
 
 
-def test_link_expiry_applies_to_a_requests_arrival_at_the_broker_not_its_processing(system, shop):
+def test_link_expiry_is_judged_by_arrival_at_the_broker_not_processing_time(system, shop):
     """
     The first request arrives in time and is accepted, although it is processed after the expiry.
     The second is signed just as early but arrives after the expiry, and is rejected.

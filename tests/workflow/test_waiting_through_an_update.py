@@ -15,7 +15,7 @@ from tests.workflow_support.system import System, sql
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-def test_event_and_command_queued_by_an_earlier_version_are_processed_after_an_upgrade(
+def test_event_and_command_queued_before_an_upgrade_are_processed_after_it(
     system: System, release: Path
 ) -> None:
     old = json.loads((release / "messages.json").read_text())

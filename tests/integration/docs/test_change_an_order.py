@@ -218,9 +218,7 @@ def next_use(shop, amount):
 @METHODS
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("is_released", [False, True])
-def test_full_refund_of_a_purchase_partly_paid_by_gift_card_leaves_the_seller_nothing(
-    shop, transfers, is_released
-):
+def test_fully_refunded_purchase_partly_paid_by_gift_card_leaves_seller_nothing(shop, transfers, is_released):
     for order in with_a_gift_card(shop, transfers, is_released=is_released):
         shop.refund(order, order["amount"])
     assert shop.has("s-1") == 0
@@ -249,9 +247,7 @@ def test_the_shops_postage_counts_in_the_sellers_gross_and_fees(shop, holdfast):
     assert (row["gross"], row["fees"], row["net"]) == ("108.00", "18.00", "90.00")
 
 
-def test_purchase_partly_paid_by_gift_card_counts_as_two_orders_in_the_sellers_totals(
-    shop, transfers, holdfast
-):
+def test_purchase_partly_paid_by_gift_card_counts_twice_in_sellers_totals(shop, transfers, holdfast):
     with_a_gift_card(shop, transfers)
     row = totals(shop, holdfast)
     assert (row["orders"], row["gross"], row["net"]) == ("2", "100.00", "90.00")

@@ -231,7 +231,7 @@ TWO_CASES = {
 
 @pytest.mark.release
 @pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
-def test_two_refunds_or_disputes_on_one_payment_give_the_same_balances_in_any_sequence(shop, story):
+def test_two_refunds_or_disputes_give_the_same_balances_in_any_sequence(shop, story):
     steps = [*range(len(story.webhooks)), "release", "report"]
     runs = [Run(delivery=delivery) for delivery in permutations(steps)]
     shop.holdfast.deposit(deposit := 10_000 * len(runs))
@@ -404,7 +404,7 @@ def test_a_reversal_before_the_capture_cancels_the_order(shop):
     assert shop.ships(early[0]) == shop.ships(late[0]) == ""
 
 
-def test_refund_requested_by_the_shop_and_its_webhook_debit_the_seller_only_once(shop):
+def test_shops_refund_request_and_its_webhook_debit_the_seller_only_once(shop):
     shop.check_out(order := Order())
     shop.exchange()
     shop.put(order, "refunds/r-1", B)

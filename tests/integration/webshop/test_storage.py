@@ -78,7 +78,7 @@ class RestoredHoldfast:
         return Event({"time": TIME})
 
 
-def test_resend_keeps_the_original_answer_sequence_and_skips_rejected_or_pre_cutoff_events(engine):
+def test_resend_keeps_answer_sequence_and_skips_rejected_or_pre_cutoff_events(engine):
     answers = {
         "open": None,
         "late": (None, 30),

@@ -47,7 +47,7 @@ def test_run_passes_when_an_unconfirmed_event_was_applied() -> None:
     assert account.confirmed == 4
 
 
-def test_run_passes_if_an_answered_event_was_lost_within_a_failovers_data_loss_window() -> None:
+def test_run_tolerates_an_answered_event_lost_within_a_failovers_loss_window() -> None:
     found = replace(
         FOUND,
         events_received={**FOUND.events_received, "a-3": NOON},

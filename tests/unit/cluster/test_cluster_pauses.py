@@ -10,7 +10,7 @@ def served_at(waits, moment):
         waits.end(step, f"at {moment}", moment + 0.5)
 
 
-def test_cluster_counts_as_recovered_only_once_every_operation_type_succeeds_after_the_fault():
+def test_cluster_counts_as_recovered_only_once_every_operation_type_succeeds_again():
     waits = Waits()
     served_at(waits, 5)
     assert waits.behind(10) == set(Step)
@@ -22,7 +22,7 @@ def test_cluster_counts_as_recovered_only_once_every_operation_type_succeeds_aft
     assert waits.behind(10) == set()
 
 
-def test_operation_type_is_not_recovered_while_an_event_from_before_the_fault_is_unanswered():
+def test_operation_type_is_not_recovered_while_a_pre_fault_event_is_unanswered():
     waits = Waits()
     waits.start(Step.RELEASE, "h-1", 9)
     served_at(waits, 13)

@@ -183,7 +183,7 @@ def _shown_events() -> list[tuple[str, dict[str, Any]]]:
 DOCUMENTED_EVENTS = _shown_events()
 
 
-def test_more_example_events_are_extracted_from_the_docs_than_there_are_event_types() -> None:
+def test_docs_yield_more_example_events_than_there_are_event_types() -> None:
     assert len(DOCUMENTED_EVENTS) > len(TYPES)
 
 

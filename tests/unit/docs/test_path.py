@@ -81,7 +81,7 @@ def test_machine_tests_substitute_every_editor_call_and_placeholder_of_the_page(
         assert approve.endswith("proposal approve N")
 
 
-def test_going_live_page_installs_both_operators_ssh_keys_before_they_add_the_bank_key():
+def test_going_live_page_installs_operators_ssh_keys_before_adding_the_bank_key():
     commands = read_set_up()
     proposal = commands.index(find_command("bank key add"))
     for name in ("ada", "ben"):

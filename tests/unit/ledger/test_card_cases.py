@@ -98,7 +98,7 @@ def test_seller_bears_no_other_sellers_loss_while_report_entries_are_outstanding
     assert kept(cases, **lines) == ({"A": a, "B": b, "C": 25_00}, 0)
 
 
-def test_dispute_naming_no_seller_is_shared_in_proportion_to_amounts_left_after_a_refund():
+def test_dispute_naming_no_seller_is_shared_pro_rata_by_unrefunded_amounts():
     """B's refund leaves A 60.00 and B 20.00, so they bear 15.00 and 5.00 of the 20.00 dispute."""
     cart = Cart()
     cart.request_refund(B=20_00)
@@ -121,7 +121,7 @@ def test_overpayment_covers_a_dispute_while_the_named_seller_bears_a_refund():
     assert cart.sellers_keep() == {"A": 50_00, "B": 40_00}
 
 
-def test_refund_naming_a_seller_is_not_charged_until_its_report_entry_is_booked():
+def test_refund_naming_a_seller_is_not_charged_before_its_entry_is_booked():
     """
     Seller A's refund of 10.00 is notified but not yet in a settlement report, so it is not
     deducted. A loses only 15.00, a proportional share of a separate chargeback of 20.00.
@@ -166,7 +166,7 @@ def test_dashboard_refund_freezes_funds_if_other_notices_cover_all_shop_requeste
     assert cart.freezing_cases() == {"dashboard"}
 
 
-def test_report_entry_of_a_failed_refund_is_not_matched_to_a_shop_requested_refund():
+def test_failed_refunds_entry_is_not_matched_to_a_shop_requested_refund():
     """The provider deducted 10.00 for B's failed refund, so B bears it until the provider reverses it."""
     cart = Cart()
     cart.request_refund(A=20_00)
@@ -194,7 +194,7 @@ def test_refund_made_at_the_provider_without_naming_a_seller_is_split_among_the_
     assert cart.sellers_keep() == {"A": 35_00, "B": 35_00}
 
 
-def test_refund_reported_as_a_chargeback_is_borne_by_the_seller_in_its_notice():
+def test_refund_reported_as_a_chargeback_is_borne_by_the_named_seller():
     cart = Cart()
     cart.notify("first", "refund refunded", 10_00, A=10_00)
     cart.notify("second", "refund refunded", 20_00, B=20_00)

@@ -111,7 +111,7 @@ def test_sellers_bear_the_amount_returned_to_the_buyer_once(
     assert position.excess_minor == shop_bears
 
 
-def test_refund_does_not_make_an_underpaid_order_paid_until_the_upgrade_is_finalized():
+def test_refund_does_not_make_an_underpaid_order_paid_before_upgrade_finalization():
     assert not Totals(100_00, 60_00, 40_00, 0, may_be_short=False).is_paid
 
 
@@ -248,7 +248,7 @@ def test_operators_clawback_does_not_move_an_assigned_loss_to_another_seller():
         (48_00, [10_00, 32_00, 6_00], [10_00, 24_00, 0]),
     ],
 )
-def test_assigned_sellers_bear_the_shops_part_of_a_chargeback_until_that_part_is_booked(
+def test_assigned_sellers_bear_the_shops_chargeback_share_until_it_is_booked(
     chargeback, meanwhile, afterwards
 ):
     """
@@ -282,7 +282,7 @@ def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
     assert divide_chargeback(totals, position, rooms) == {"A": 10_00, "B": 20_00, "C": 0}
 
 
-def test_shop_requested_refund_is_charged_once_although_its_notice_also_names_the_seller():
+def test_shop_requested_refund_is_charged_once_although_its_notice_names_the_seller():
     """
     Seller A's refund of 20.00 is requested by the shop and also named in the provider's notice,
     but is deducted once. A separate chargeback of 20.00 is deducted from seller B alone.
@@ -297,7 +297,7 @@ def test_shop_requested_refund_is_charged_once_although_its_notice_also_names_th
     assert order.sellers_keep() == {"A": 40_00, "B": 20_00}
 
 
-def test_each_seller_bears_their_own_loss_after_a_lost_complaint_and_a_dashboard_refund():
+def test_sellers_bear_their_own_losses_after_a_lost_complaint_and_dashboard_refund():
     order = Cart()
     order.resolve_complaint(A=20_00)
     order.notify("dispute", "dispute lost", 20_00)
@@ -334,7 +334,7 @@ def test_unsettled_refund_does_not_shift_a_chargeback_from_the_disputed_seller()
     assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
 
 
-def test_refund_notice_keeps_funds_frozen_if_the_only_deduction_belongs_to_a_won_dispute():
+def test_refund_notice_keeps_funds_frozen_despite_a_won_disputes_deduction():
     order = Cart()
     order.book("chargeback", 30_00)
     order.win_own_dispute("A", charged_back=30_00)
@@ -344,7 +344,7 @@ def test_refund_notice_keeps_funds_frozen_if_the_only_deduction_belongs_to_a_won
     assert order.freezing_cases() == {"dashboard"}
 
 
-def test_dashboard_refund_keeps_funds_frozen_if_the_only_entry_is_a_shop_requested_refund():
+def test_dashboard_refund_keeps_funds_frozen_despite_a_shop_requested_refunds_entry():
     order = Cart()
     order.request_refund(B=20_00)
     order.notify("dashboard", "refund refunded", 20_00, A=20_00)
@@ -368,7 +368,7 @@ def test_chargeback_exceeding_the_named_sellers_whole_split_falls_on_the_other_s
     assert order.shop_bears() == 0
 
 
-def test_report_entry_of_a_failed_refund_is_not_matched_to_an_overpayment_refund():
+def test_failed_refunds_entry_is_not_matched_to_an_overpayment_refund():
     """The provider deducted 10.00 for A's failed refund, so A bears it until the provider reverses it."""
     order = Cart(paid=120_00)
     order.notify("surplus", "refund refunded", 20_00)

@@ -18,9 +18,7 @@ from ledger.commission import Commission
         (0, 90_00, 0),
     ],
 )
-def test_explicit_split_fee_overrides_the_shops_rate_and_shrinks_in_proportion_to_refunds(
-    split_fee, kept, fee
-):
+def test_explicit_fee_overrides_the_shops_rate_and_shrinks_proportionally_with_refunds(split_fee, kept, fee):
     assert Commission(amount_minor=90_00, fee_bps=250, split_fee_minor=split_fee).on(kept) == fee
 
 

@@ -74,7 +74,7 @@ def test_proportional_shares_sum_to_the_amount_and_none_exceeds_its_weight(
     ("split_fee", "released", "fee"),
     [(None, 90_00, 2_25), (9_00, 90_00, 9_00), (9_00, 60_00, 6_00), (1, 90_00, 1), (0, 90_00, 0)],
 )
-def test_explicit_split_fee_overrides_the_shops_rate_and_shrinks_in_proportion_to_refunds(
+def test_explicit_fee_overrides_the_shops_rate_and_shrinks_proportionally_with_refunds(
     split_fee, released, fee
 ):
     assert fee_minor(released, hold_rate_bps(250, split_fee, 90_00)) == fee

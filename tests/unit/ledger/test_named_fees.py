@@ -123,7 +123,7 @@ def histories(draw):
         [("release",), ("take", "x", 50_00), ("take", 1, 8_00, 8_00), ("undo", "x")],
     )
 )
-def test_seller_and_shop_balances_do_not_depend_on_the_order_of_refunds_and_release(history):
+def test_balances_do_not_depend_on_the_order_of_refunds_and_release(history):
     items, refunded, others, steps = history
     kept = [item for at, item in enumerate(items) if at not in refunded]
     price = sum(price for price, _ in kept)
@@ -145,7 +145,7 @@ def test_shop_balance_is_independent_of_event_order_even_with_inconsistent_refun
     assert min(seller, shop) >= 0
 
 
-def test_manual_clawback_changes_a_refunds_explicit_fee_only_if_the_seller_has_too_little():
+def test_manual_clawback_changes_a_refunds_fee_only_if_the_seller_lacks_funds():
     share = ReleasedShare(70_00, 18_00, POSTAGE, manual_minor=20_00)
     assert share.with_refund(50_00, 5_00).fee_in(50_00) == 5_00
     # The seller has 70.00 left, so the fee pays what is missing.

@@ -21,7 +21,9 @@ def test_holds_are_released_in_order_until_one_exceeds_the_exposure_limit(headro
     ("announced", "funded", "backed"),
     [(False, False, False), (False, True, True), (True, False, True), (True, True, True)],
 )
-def test_release_needs_a_bank_credit_unless_the_shops_policy_allows_unfunded_releases(announced, funded, backed):
+def test_release_needs_a_bank_credit_unless_the_shops_policy_allows_unfunded_releases(
+    announced, funded, backed
+):
     assert is_backed(announced=announced, funded=funded, charged_back=False) is backed
 
 

@@ -72,7 +72,7 @@ def test_day_with_a_gap_is_ordered_from_the_previous_closing_balance():
         assert in_order([friday, *arrived]) == [friday, first, second, after_gap]
 
 
-def test_statements_with_a_sequence_gap_keep_their_order_although_balances_chain_in_reverse():
+def test_statements_with_a_sequence_gap_keep_their_order_although_balances_chain_backwards():
     friday = Statement(0, 0, FRIDAY)
     numbered = [Statement(0, 200, sequence=5), Statement(50, 0, sequence=7)]
     assert in_order([friday, *numbered]) == [friday, *numbered]

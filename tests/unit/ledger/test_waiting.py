@@ -39,7 +39,7 @@ HELD, FROZEN, RELEASED, REFUNDED, CANCELLED = HoldState
         (Backing(is_backed=False), HoldFacts(REFUNDED, is_due=True, refund_waits=True), Why.NO_CREDIT),
     ],
 )
-def test_hold_reports_blockers_such_as_a_dispute_in_preference_to_its_protection_period(
+def test_hold_reports_other_blockers_in_preference_to_its_protection_period(
     backing: Backing, hold: HoldFacts, why: Why | None
 ) -> None:
     assert why_hold_waits(backing, hold) is why

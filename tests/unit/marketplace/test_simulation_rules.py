@@ -111,7 +111,7 @@ def test_seller_is_due_each_kept_articles_price_less_commission(returned, due):
     assert item.due == due
 
 
-def test_narrowing_a_simulation_to_one_order_leaves_that_order_and_its_shop_terms_unchanged():
+def test_narrowing_to_one_order_leaves_it_and_its_shop_terms_unchanged():
     shop = PLAN.shops[0]
     alone = Plan(FIXED_SEED, FIXED_ORDERS)
     alone.keep_only(shop.orders[-1].id)
@@ -148,7 +148,7 @@ def test_upload_begun_before_a_payout_stop_is_no_violation():
     )
 
 
-def test_unreferenced_scenario_mix_has_over_four_times_as_many_payments_without_a_reference():
+def test_unreferenced_mix_has_over_four_times_as_many_payments_without_a_reference():
     def omitted(mix):
         orders = [order for shop in Plan(1, 3_000, mix).shops for order in shop.orders]
         return sum(order.payment.name == "leaves_out_the_reference" for order in orders)

@@ -185,6 +185,6 @@ def test_event_subclass_that_does_not_declare_its_own_handling_raises_type_error
 
 
 @pytest.mark.parametrize("change", [{"blocks": ()}, {"replay": None}, {"replay": ReplayKind.INFLOW}])
-def test_event_type_that_reduces_a_balance_must_declare_what_it_blocks_and_its_replay_order(change):
+def test_balance_reducing_event_must_declare_what_it_blocks_and_its_replay_order(change):
     with pytest.raises(ValueError, match="an event that reduces something must"):
         replace(Dummy.HANDLING, **change)

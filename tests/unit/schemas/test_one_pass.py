@@ -105,7 +105,7 @@ def test_order_with_a_split_fee_skips_the_fast_path():
         ("2026-11-23T08:00:00", False),
     ],
 )
-def test_fast_path_declines_a_timestamp_or_reads_and_hashes_it_as_full_validation_does(
+def test_fast_path_declines_a_timestamp_or_agrees_with_full_validation(
     paid_at: str, *, quickly: bool
 ) -> None:
     event = an_event(time=paid_at)

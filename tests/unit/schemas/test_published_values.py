@@ -58,7 +58,7 @@ PUBLISHED = {
 }
 
 
-def test_every_enum_field_of_the_published_schemas_is_paired_with_its_values_in_the_code():
+def test_every_published_enum_field_is_paired_with_its_values_in_the_code():
     assert PUBLISHED.keys() == SOURCES.keys()
 
 

@@ -159,9 +159,7 @@ JSON_VALUES = st.recursive(
 @given(
     JSON_VALUES, st.sampled_from(["order_id", "splits", "amount", "paid_at", "currency", "note", "\ud800"])
 )
-def test_arbitrary_json_in_an_order_field_is_validated_and_hashed_without_an_exception(
-    value: object, name: str
-) -> None:
+def test_arbitrary_json_in_an_order_is_validated_and_hashed_without_raising(value: object, name: str) -> None:
     envelope = parse_one(an_event(data=valid_data("order.paid") | {name: value}))
     checked = validate_data("order.paid", envelope.data)
     if isinstance(checked, InvalidData):

@@ -64,7 +64,7 @@ def test_each_operator_in_an_expression_yields_exactly_one_mutant(code, expected
     assert [ast.unparse(mutant.new) for mutant in mutate.find_mutants(ast.parse(code))] == expected
 
 
-def test_extra_test_files_exist_and_are_listed_only_for_modules_that_are_mutated(monkeypatch):
+def test_extra_test_files_exist_and_are_listed_only_for_mutated_modules(monkeypatch):
     monkeypatch.chdir(CHECKOUT)
     for source in map(Path, mutate.EXTRA_TESTS):
         assert source in mutate.find_rules()
@@ -134,7 +134,7 @@ def rule_and_test(name, *, caught, missed):
     return {f"ledger/{name}.py": f"SUMS = [{sums}]", f"tests/unit/ledger/test_{name}.py": test}
 
 
-def test_run_fails_if_one_file_scores_below_90_percent_although_the_total_does_not(tmp_path):
+def test_one_file_below_90_percent_fails_the_run_despite_a_passing_total(tmp_path):
     well_tested = rule_and_test("fees", caught=8, missed=0)
     poorly_tested = rule_and_test("costs", caught=1, missed=1)
 

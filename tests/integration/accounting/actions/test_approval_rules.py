@@ -25,7 +25,7 @@ pytestmark = pytest.mark.typed_names
 WHY = ("--why", "ticket 1")
 
 
-def test_in_production_one_operator_can_lower_a_shops_risk_limits_but_not_raise_them(back_office, harness):
+def test_in_production_one_operator_can_lower_but_not_raise_risk_limits(back_office, harness):
     shop = harness.a_shop(prefix="LOW")
     assert back_office.ada("operator", "production", "on", *WHY).exit_code == 0
 

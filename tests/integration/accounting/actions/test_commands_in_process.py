@@ -41,9 +41,7 @@ def test_setting_an_approval_limit_is_refused_until_operator_logins_are_enforced
 
 
 @pytest.mark.parametrize(("kind", "selected"), [(ReplayMessages, 1), (DiscardMessages, 0)])
-def test_messages_quarantined_after_a_proposal_are_selected_by_replay_but_not_by_discard(
-    engine, kind, selected
-):
+def test_replay_selects_messages_quarantined_after_its_proposal_but_discard_does_not(engine, kind, selected):
     message = a_message()
     record(engine, message)
     command = kind(reason=message.reason, dry_run=True, why="fixed")

@@ -201,7 +201,7 @@ def test_each_trigger_logs_the_key_and_columns_that_the_audit_compares(history: 
     }
 
 
-def test_every_table_has_a_corruption_test_or_is_listed_in_the_audit_docs() -> None:
+def test_every_table_has_a_corruption_test_or_is_documented_as_unaudited() -> None:
     """
     A new table must be added to `SAFEGUARDS` or `_MONEY_ROWS`, or be listed in
     docs/operate/audit.md under "What the audit does not see".

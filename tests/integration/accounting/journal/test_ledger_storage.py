@@ -254,7 +254,7 @@ def test_second_rollup_adds_no_posting_again(engine: Engine) -> None:
     assert roll_up(engine) == 0
 
 
-def test_posting_that_commits_after_a_newer_posting_and_a_rollup_still_counts_in_balances(
+def test_posting_committed_after_newer_posting_and_rollup_still_counts_in_balances(
     engine: Engine,
 ) -> None:
     """Transaction ids are not in commit order, so the rollup must stop below every open transaction."""

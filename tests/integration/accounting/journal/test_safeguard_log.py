@@ -37,7 +37,7 @@ def old_database(databases):
     databases.drop(name)
 
 
-def test_safeguard_log_reports_no_false_changes_during_an_upgrade_but_detects_a_deletion(old_database):
+def test_log_reports_no_false_changes_during_an_upgrade_but_detects_deletion(old_database):
     url, engine = old_database
     execute(
         engine,
@@ -73,7 +73,7 @@ def test_safeguard_log_reports_no_false_changes_during_an_upgrade_but_detects_a_
     assert reported(engine) == ["shops/deleted: deleted"]
 
 
-def test_audit_reports_a_non_default_value_in_a_column_newer_than_the_rows_log_entry(engine):
+def test_audit_reports_non_default_value_in_column_newer_than_log_entry(engine):
     with engine.connect() as connection:
         for statement in (
             _A_SHOP.format("old"),

@@ -91,7 +91,7 @@ def test_exports_in_any_order_leave_no_day_missing_and_reconcile(account, ranges
     assert found["ledger"] == 100 * balance_at(HISTORY, december(last))
 
 
-def test_reconciliation_names_the_days_to_export_when_a_week_of_statements_is_missing(account):
+def test_reconciliation_names_the_days_to_export_when_statements_are_missing(account):
     account.add((7, 11), (21, 23))
     assert "no statement: export 2020-12-14 to 2020-12-18" in account.reconcile(16).out
     assert "previous closing balance: export 2020-12-14 to 2020-12-18" in account.reconcile(23).out

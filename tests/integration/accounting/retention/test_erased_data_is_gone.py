@@ -315,7 +315,7 @@ def test_an_export_has_no_secret_and_reveals_no_silent_freeze(installation, harn
     assert "cannot decrypt" in installation.holdfast("seller", "export", shop, seller, exit_code=1).err
 
 
-def test_seller_data_export_covers_every_table_with_a_seller_id_except_derived_totals():
+def test_seller_export_covers_every_table_with_seller_id_except_derived_totals():
     named = {name for name, table in metadata.tables.items() if "seller_id" in table.columns}
     only_sums = {"available_balances", "receivables", "subtotals", "bound_uses"}
     assert named - {section.table for section in SECTIONS.values()} == only_sums

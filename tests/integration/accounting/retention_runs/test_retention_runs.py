@@ -192,7 +192,7 @@ def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
     assert _released(harness, unread) == 0
 
 
-def test_audit_accepts_a_batch_partly_deleted_by_retention_but_detects_a_forged_event_id(harness, run):
+def test_audit_accepts_a_partly_deleted_batch_but_detects_forged_event_id(harness, run):
     shop = harness.a_shop()
     order = order_data()
     first = order_paid(shop, order)

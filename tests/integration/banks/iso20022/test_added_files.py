@@ -114,7 +114,7 @@ def test_added_statement_that_does_not_add_up_gives_a_warning(add):
 
 
 @pytest.mark.parametrize("offset", ["charges", "a debit"])
-def test_small_batch_entry_that_nets_a_large_credit_against_deductions_gives_a_warning(bank, add, offset):
+def test_small_batch_entry_netting_a_large_credit_against_deductions_gives_warning(bank, add, offset):
     if offset == "charges":
         parts = [("ACME-100001", "1000.00"), ("ACME-100002", "1.00")]
         entry = iso.Entry("1.00", batch="B", parts=parts, charges="500.00")
@@ -371,7 +371,7 @@ def test_rejection_after_a_booked_debit_is_previewed_but_fails_no_payment(bank, 
     assert shown == ["settles"] * 3 + ["fails"] * 3
 
 
-def test_rejection_uploaded_with_a_debit_fails_the_payment_if_the_statement_is_refused(bank, add):
+def test_rejection_uploaded_with_debit_fails_the_payment_if_statement_is_refused(bank, add):
     """
     The preview cannot know whether the statement will be accepted, so it shows both possible
     changes to the payment: `settles` and `fails`.

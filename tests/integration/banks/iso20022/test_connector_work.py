@@ -108,7 +108,7 @@ def test_retention_work_does_not_grow_with_history(bank):
     assert work[1].total() < 1.5 * work[0].total(), work
 
 
-def test_later_retention_pass_erases_payer_data_that_was_too_recent_for_the_first(bank):
+def test_later_retention_pass_erases_payer_data_that_was_previously_too_recent(bank):
     bank.keep_for_30_days("other")
     add_old_bank_files(bank.engine, bank.profile, bank.vault, 2_100)
     for path in bank.profile.folders.done.iterdir():
@@ -167,7 +167,7 @@ def test_idle_connector_rebuilds_a_restored_journal_and_detects_a_missing_archiv
         connector.run_round()
 
 
-def test_downloaded_file_left_on_the_banks_server_is_not_requested_again_until_it_changes(connector, server):
+def test_file_left_on_banks_server_is_not_downloaded_again_until_changed(connector, server):
     incoming = connector.profile.folders.incoming
     side = SftpSide(server.terms(server.key).model_copy(update={"every_seconds": 0}))
     server.forbidden = {"remove"}

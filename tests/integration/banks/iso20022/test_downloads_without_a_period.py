@@ -72,7 +72,7 @@ def test_days_that_were_booked_from_mt940_are_not_booked_again(bank):
     assert amounts(bank) == [1100]
 
 
-def test_files_read_by_version_0_7_publish_the_same_entries_after_a_restore(bank):
+def test_files_read_by_version_0_7_publish_same_entries_after_restore(bank):
     """
     Version 0.7 published the overlapping entries twice. Those duplicates must keep their ids,
     because Holdfast has stored them and operators may have acted on them.

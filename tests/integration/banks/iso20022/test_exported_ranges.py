@@ -22,7 +22,7 @@ from tests.workflow_support.harness import unfinalized
 
 @pytest.mark.parametrize("form", FORMATS)
 @pytest.mark.parametrize("case", RANGES)
-def test_exports_in_any_order_book_each_entry_once_and_leave_no_statement_gap(bank, form, case):
+def test_exports_in_any_order_book_each_entry_once_without_statement_gaps(bank, form, case):
     for ranges in sorted({*permutations(RANGES[case])}):
         start_again(bank, form)
         send(bank, form, ranges)
@@ -54,7 +54,7 @@ def test_partial_days_export_is_completed_by_a_later_export(bank, form):
     assert breaks(bank) == []
 
 
-def test_closing_balances_stay_continuous_when_a_repeated_entry_has_a_later_value_date(bank):
+def test_closing_balances_stay_continuous_when_repeated_entry_has_later_value_date(bank):
     """
     The MT940 entry has no booking date, so although it was booked on the 10th, both exports show it
     on its value date, the 14th.
@@ -80,7 +80,7 @@ def test_export_without_a_period_fills_a_gap_of_empty_days_after_its_repeated_en
     assert breaks(bank) == []
 
 
-def test_overlapping_export_that_omits_a_booked_entry_is_refused_even_if_it_starts_later(bank):
+def test_overlapping_export_omitting_booked_entry_is_refused_even_if_starting_later(bank):
     send(bank, "camt.053", [(14, 17)], with_bank_ids(HISTORY))
     send(bank, "camt.053", [(15, 17)], with_bank_ids(HISTORY[:5]))
     [reason] = bank.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")
@@ -117,7 +117,7 @@ def test_exports_give_the_same_events_after_a_restore(bank, form, case):
 
 
 @pytest.mark.parametrize("form", FORMATS)
-def test_exports_read_by_version_0_11_publish_the_same_events_after_a_restore(bank, form):
+def test_exports_read_by_version_0_11_publish_same_events_after_restore(bank, form):
     start_again(bank, form)
     with unfinalized(bank.engine, "0148"):
         send(bank, form, [(7, 7), (7, 9), (10, 10), (10, 15)])

@@ -43,7 +43,7 @@ def files(connector, state):
     ],
     ids=["Latin-1", "line break", "longest"],
 )
-def test_file_with_a_non_utf_8_multiline_or_very_long_name_is_processed_normally(connector, name, stored):
+def test_file_with_non_utf8_multiline_or_very_long_name_is_processed(connector, name, stored):
     connector.receive(os.fsdecode(name), statement(1))
     assert amounts(connector) == [100]
     assert files(connector, "read") == [stored]

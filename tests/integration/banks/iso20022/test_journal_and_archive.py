@@ -104,7 +104,7 @@ def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     assert connector.paid() == ["w-1"]
 
 
-def test_payment_file_committed_after_its_connector_died_is_sent_by_the_next_connector(
+def test_next_connector_sends_a_payment_file_committed_after_its_connector_died(
     connector: Connector,
 ) -> None:
     """

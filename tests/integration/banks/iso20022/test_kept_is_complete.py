@@ -138,7 +138,7 @@ def test_archive_counts_as_complete_only_if_connector_ran_through_data_loss(site
         site.connector.book.find(A)
 
 
-def test_uploads_after_a_restart_wait_until_the_time_in_the_last_liveness_stamp(site):
+def test_uploads_after_restart_wait_until_the_last_liveness_stamps_time(site):
     site.completeness.stamp(is_last=True)
     stamped = datetime.fromisoformat((site.kept / ".local" / "stamp").read_text().split()[0])
     assert site.start()
@@ -221,7 +221,7 @@ def test_banks_list_of_received_files_prevents_paying_twice_after_an_archive_res
     assert connector.state(A) == ("settled", None)
 
 
-def test_payment_file_replaced_during_the_period_lost_in_a_restore_is_not_sent(site):
+def test_payment_file_is_not_sent_if_a_restore_lost_its_replacement(site):
     connector = site.connector
     connector.pay(A)
     assert die(connector, "payments: noted")
@@ -370,7 +370,7 @@ def give_up_missing_files(site):
 
 
 @pytest.mark.parametrize("then", ["survives", "restarts", "restores the copy"])
-def test_archive_whose_missing_files_were_given_up_is_not_trusted_for_an_earlier_data_loss(site, then):
+def test_archive_with_abandoned_missing_files_is_untrusted_for_earlier_data_loss(site, then):
     backup = site.back_up()
     file = written(site.connector, A)
     site.restore(backup)
@@ -397,7 +397,7 @@ def test_archive_copy_that_lacks_a_journalled_file_is_not_trusted(site):
     assert not site.start()
 
 
-def test_rolled_back_archive_copy_is_not_trusted_once_its_marker_file_is_deleted(site):
+def test_rolled_back_archive_copy_is_untrusted_once_its_marker_is_deleted(site):
     site.start_copying()
     written(site.connector, A)
     snapshot = shutil.copytree(site.copy, site.folder / "snapshot")
@@ -452,7 +452,7 @@ def test_re_enabled_copy_command_must_copy_the_whole_archive_again(site, old_cop
 
 
 @pytest.mark.parametrize("repeated_first", [False, True])
-def test_second_bank_list_adds_an_omitted_payment_so_that_it_is_not_paid_twice(site, repeated_first):
+def test_omitted_payment_added_by_second_bank_list_is_not_paid_twice(site, repeated_first):
     connector = site.connector
     backup = site.back_up()
     file = written(connector, A, B)
@@ -489,7 +489,7 @@ def test_bank_list_may_have_any_currency_and_account_format(site, payment):
     assert site.connector.state(A) == ("pending", None)
 
 
-def test_archived_payment_id_reused_for_an_unpayable_account_is_refused_as_a_conflict(site):
+def test_reusing_archived_payment_id_for_an_unpayable_account_is_a_conflict(site):
     written(site.connector, A)
     site.lose()
     assert site.completeness.check()
@@ -498,7 +498,7 @@ def test_archived_payment_id_reused_for_an_unpayable_account_is_refused_as_a_con
         site.connector.pay(A, type="bank_account", **plain)
 
 
-def test_refund_with_an_archived_id_is_refused_as_in_doubt_while_its_payer_is_unknown(site):
+def test_refund_with_archived_id_and_unknown_payer_is_refused_as_in_doubt(site):
     written(site.connector, A)
     site.lose(ASSUMED)
     assert not site.start()

@@ -107,7 +107,7 @@ def test_balance_mismatch_without_a_suspect_entry_is_only_a_warning(bank):
     assert bank.booked() == [(2500, "ACME-100002")]
 
 
-def test_camt_balance_mismatch_is_only_a_warning_even_if_one_entry_explains_it(bank):
+def test_camt_balance_mismatch_only_warns_even_if_one_entry_explains_it(bank):
     bank.configure()
     summary = bank.send(statement("0", "25", entry("25.00"), entry("900.00")))
     assert "warning: statement S-1 does not add up" in summary
@@ -125,9 +125,7 @@ def test_refused_file_books_the_real_amount_once_corrected(bank):
 
 
 @pytest.mark.parametrize("has_read_since", [False, True], ids=["at once", "after a new file"])
-def test_files_read_by_version_0_11_publish_the_same_entries_after_a_restore(
-    bank, lines_of_0_11, has_read_since
-):
+def test_files_read_by_version_0_11_publish_same_entries_after_restore(bank, lines_of_0_11, has_read_since):
     if has_read_since:
         bank.send(mt940("50.01", "50.01", number="3"))
     restore(bank)
@@ -148,16 +146,14 @@ def test_files_read_before_finalization_are_parsed_as_in_release_0_11(bank, line
     assert bank.emitted() == lines_of_0_11
 
 
-def test_romanian_format_entries_booked_by_version_0_11_are_not_rebooked_from_a_new_download(
-    bank, lines_of_0_11
-):
+def test_new_download_does_not_rebook_romanian_entries_from_version_0_11(bank, lines_of_0_11):
     later = (CREDIT, WITH_CARETS[1].replace("100002", "100004"))
     bank.send(mt940("0.01", "75.01", *WITH_CARETS, *WITH_PLUSES, *later, number="3"))
     assert bank.booked()[len(lines_of_0_11) :] == [(2500, "ACME-100004")]
     assert payers(bank)[-1] is not None
 
 
-def test_romanian_format_entry_booked_by_version_0_11_is_not_rebooked_with_more_detail(bank, lines_of_0_11):
+def test_romanian_entry_from_version_0_11_is_not_rebooked_with_more_detail(bank, lines_of_0_11):
     movement, narrative = WITH_CARETS
     detailed = (movement, "DE89370400440532013000", narrative)
     bank.send(mt940("0.01", "50.01", *detailed, *WITH_PLUSES, number="3"))

@@ -77,7 +77,7 @@ def test_credit_matching_two_orders_funds_neither_even_if_one_is_paid(shop, pay,
         assert shop.credited(*orders) == [10_000, 0]
 
 
-def test_secondary_reference_funds_no_order_if_the_credits_other_details_do_not_match(shop, harness):
+def test_secondary_reference_funds_no_order_if_the_credits_other_details_differ(shop, harness):
     """
     Each credit has one mismatch: a different amount, another shop's collection account, a kind
     other than a buyer's payment, or a main reference that quotes another order.

@@ -84,7 +84,7 @@ def test_equal_credit_after_a_zero_sum_statement_is_booked_as_new(bank):
 
 
 @pytest.mark.parametrize("proof", ["the statement between", "the whole day"])
-def test_possible_duplicate_credit_after_a_statement_gap_is_booked_once_the_gap_closes(bank, proof):
+def test_possible_duplicate_credit_is_booked_once_the_preceding_statement_gap_closes(bank, proof):
     bank.send(mt940("0", "25", *credit(25, A), number="1"))
     assert "may be repeats" in bank.send(mt940("65", "95", *credit(25, A), *credit(5, B), number="3"))
     assert bank.booked() == [(2500, A), (500, B)]
@@ -148,13 +148,13 @@ def test_files_that_release_0_3_booked_book_nothing_again(bank, released, has_fi
     assert bank.emitted() == released
 
 
-def test_entries_booked_by_version_0_3_are_not_rebooked_from_differently_split_pages(bank, released):
+def test_differently_split_pages_do_not_rebook_entries_from_version_0_3(bank, released):
     more = page(25, 50, 2, "MM", *credit(25, A)), page(50, 115, 3, "MF", *credit(40, B), *credit(25, A))
     bank.send(page(0, 25, 1, "FM", *credit(25, A)) + b"".join(more))
     assert bank.booked()[len(released) :] == [(2500, A)]
 
 
-def test_files_read_by_version_0_3_publish_the_same_entries_after_a_restore(bank, released):
+def test_files_read_by_version_0_3_publish_same_entries_after_restore(bank, released):
     """
     Holdfast may still have these entries. If they were published under new ids, it would book their
     money again.

@@ -161,9 +161,7 @@ def test_the_bank_reads_a_signed_payment_file_and_the_archive_has_plaintext(
     assert connector.state("w-1")[0] == "rejected"
 
 
-def test_banks_pgp_files_are_booked_once_and_reread_after_a_restore_without_the_keys(
-    connector, pgp, configure
-):
+def test_bank_files_are_booked_once_and_reread_without_keys_after_restore(connector, pgp, configure):
     configure()
     days = [
         iso.statement([iso.Entry(f"{n}.00", text=["x"])], str(n), str(2 * n), sequence=n) for n in range(1, 6)

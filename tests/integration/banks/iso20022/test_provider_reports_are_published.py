@@ -78,7 +78,7 @@ def test_reports_wait_while_workers_of_an_earlier_release_may_run(connector):
     assert len(publish(connector)) == 1
 
 
-def test_only_settlements_with_a_new_entry_kind_wait_until_the_upgrade_is_finalized(connector):
+def test_only_settlements_with_a_new_entry_kind_wait_for_upgrade_finalization(connector):
     with unfinalized(connector.engine, "0077"):
         connector.receive("report.csv", (GENERIC + "cards,s-2,x,refund_reversal,p,5.00,0,5.00,EUR").encode())
         assert [event.data["settlement_id"] for event in publish(connector)] == ["s-1"]

@@ -7,7 +7,7 @@ from tests.workflow_support.iso_files import BUYERS, Entry, statement
 from tests.workflow_support.provider_reports import generic
 
 
-def test_card_orders_are_funded_once_the_providers_report_and_bank_credit_both_arrive(connector, harness):
+def test_card_orders_are_funded_once_both_report_and_bank_credit_arrive(connector, harness):
     shop = CardShop(harness, currency="EUR")
     shop.deposit(500)
     orders = [shop.order(amount) for amount in (10_000, 5_050)]

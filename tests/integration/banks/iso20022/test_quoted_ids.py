@@ -88,7 +88,7 @@ def test_a_debit_of_the_total_settles_the_file_that_its_text_names(bank, file_id
         ("RD0,50NCHGNONREF", f"/EREF/{ONE}/REMI/fee waived", "other", "pending"),
     ],
 )
-def test_payout_id_in_free_text_changes_a_payout_only_if_amount_and_type_match(
+def test_quoted_id_changes_a_payout_only_if_amount_and_type_match(
     bank, file_id, *, movement, narrative, kind, state
 ):
     assert send(bank, movement, narrative.replace("FILE", file_id)) == [kind]

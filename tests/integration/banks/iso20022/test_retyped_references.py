@@ -9,7 +9,7 @@ CREDIT = ":61:2612181218C25,00NTRFNONREF"
 FILE = mt940("0", "50", CREDIT, ":86:ACME 100001", CREDIT, ":86:166?20SVWZ+ACME-100002?2122.12.2026")
 
 
-def test_files_read_by_version_0_4_keep_the_same_entries_when_resent_or_restored(bank, monkeypatch):
+def test_files_read_by_version_0_4_keep_entries_when_resent_or_restored(bank, monkeypatch):
     with monkeypatch.context() as released, unfinalized(bank.engine, "0090"):
         released.setattr(
             decisions, "ReferenceFinder", lambda given, **_: ReferenceFinder(given, is_exact=True)

@@ -86,7 +86,7 @@ def test_a_refund_abroad_has_the_address_from_the_payers_credit(connector, repor
         assert f"<Nm>Ayse</Nm><PstlAdr>{written}</PstlAdr>" in connector.out()[0].read_text()
 
 
-def test_transfers_queued_by_the_previous_version_get_a_service_level_or_are_rejected(connector):
+def test_transfers_queued_by_previous_version_get_service_level_or_are_rejected(connector):
     waiting = [("w-1", 5, iso.BUYERS), ("w-2", 10**11, iso.BUYERS), ("w-3", 5, TURKISH["iban"])]
     for name, amount, iban in waiting:
         payee = json.dumps(["A Seller", iban, "", "Payout"]).encode()

@@ -62,7 +62,7 @@ def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
     assert (line["bank_reference"], line["text"]) == ("", f"{text} | also quoted: {B}, {C}")
 
 
-def test_credit_with_two_references_keeps_its_original_text_until_the_upgrade_is_finalized(bank):
+def test_credit_with_two_references_keeps_original_text_until_upgrade_is_finalized(bank):
     both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
     booked = entry("25.00", tx("25.00", "two orders", more=both), more=NTRY_REF)
     with unfinalized(bank.engine, "0115"):
@@ -152,7 +152,7 @@ def test_last_page_closes_a_statement_whose_first_page_version_0_2_read(bank, re
     assert len(bank.emitted()) == len(released) + 1
 
 
-def test_files_read_by_version_0_2_publish_the_same_entries_after_a_restore(bank, released):
+def test_files_read_by_version_0_2_publish_same_entries_after_restore(bank, released):
     """
     Holdfast may still have these entries. If they were published under new ids, it would book their
     money again.
@@ -307,7 +307,7 @@ def test_stored_batch_breakdown_is_encrypted_reencrypted_and_expires(bank):
 
 
 @pytest.mark.parametrize("is_read", [True, False], ids=["read", "still waiting"])
-def test_batch_split_by_a_late_breakdown_is_republished_with_its_reversal_after_a_restore(bank, is_read):
+def test_batch_split_by_late_breakdown_is_republished_with_reversal_after_restore(bank, is_read):
     """
     The batch entry may already be booked as one amount, so it must be reversed before its parts
     are published, or the money is booked twice. That sequence must hold even if the breakdown

@@ -101,7 +101,7 @@ def test_one_approval_onboards_a_shop_without_recording_its_plaintext_secret(sta
     assert staff.unapproved() == set()
 
 
-def test_repeated_onboarding_is_refused_if_it_would_drop_a_pending_proposals_webhook_secret(staff, shop):
+def test_repeated_onboarding_that_would_drop_a_proposed_webhook_secret_is_refused(staff, shop):
     shop.propose(*WEBHOOK)
     written = shop.content
     Path("secret").write_text("whsec_" + base64.b64encode(bytes(range(32))).decode())

@@ -25,7 +25,7 @@ def test_bank_key_expire_sets_the_keys_end_date(cli, harness):
     assert harness.value("SELECT not_after FROM sender_keys WHERE key_id = :key", key=key).year == 2100
 
 
-def test_operators_can_retry_a_refused_bank_file_and_mark_a_missing_one_as_lost(cli, harness):
+def test_operators_can_retry_refused_bank_files_and_mark_missing_ones_lost(cli, harness):
     harness.execute(
         "INSERT INTO connector.received_files (file, sha256, state) VALUES ('a.xml', '', 'refused')"
     )

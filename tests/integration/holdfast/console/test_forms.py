@@ -87,7 +87,7 @@ def test_an_error_names_the_field_by_its_label(ada, path, form, message):
     assert message in text_of(response), text_of(response)
 
 
-def test_form_ignores_a_tampered_record_id_and_keeps_input_when_the_operator_goes_back(ada):
+def test_form_ignores_tampered_record_id_and_keeps_input_on_going_back(ada):
     review = ada.submit("/actions/match?bank=sim&entry=L-900", entry="L-901", shop="a", order="b", why="c d")
     assert "Entry L-900" in text_of(review)
     form = ada.get(html.unescape(re.search(r'href="([^"]*)">Change', review.text)[1]))

@@ -34,7 +34,7 @@ def resolve(office, ada, ben, file, outcome):
     return lambda: ben.approve(proposal.url.params["id"], office.ben.password)
 
 
-def test_waiting_payments_are_listed_and_only_finance_sees_the_button_to_take_them(connector, ada, sam):
+def test_only_finance_sees_the_button_to_take_the_listed_waiting_payments(connector, ada, sam):
     connector.pay("w-2", 10_000)
     overview = ada.read("/")
     assert "2 payments, in all 140.00 EUR" in overview
@@ -79,9 +79,7 @@ def test_slowly_written_payment_file_appears_after_a_reload(connector, ada, monk
     assert file in ada.read("/bank/taken")
 
 
-def test_viewing_a_payment_files_payee_accounts_needs_the_finance_role_and_is_logged(
-    connector, file, ben, sam
-):
+def test_viewing_payee_accounts_needs_the_finance_role_and_is_logged(connector, file, ben, sam):
     page = ben.read(f"/bank/file?id={file}")
     assert f"File id {file} Payments 1 Sum 40.00 EUR" in page
     assert iso.BUYERS not in page

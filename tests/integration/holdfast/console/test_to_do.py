@@ -197,7 +197,7 @@ def test_suspense_page_offers_to_split_a_credit_that_quotes_two_orders(office, a
     assert [hint.order for hint in entry(office, "L-910").hints] == ["o-3001", "o-3002"]
 
 
-def test_suspense_page_lists_every_order_a_credit_quotes_in_any_state_or_spelling(office, ada):
+def test_suspense_page_lists_every_quoted_order_in_any_state_or_spelling(office, ada):
     harness = office.harness
     orders = unpaid_orders(harness, o_40=100, **{f"o_40{n}": 100 for n in range(8)})
     harness.send_bank_events(bank_credited(credit_data(orders[1])))

@@ -107,7 +107,7 @@ def test_write_access_is_probed_by_a_rolled_back_write(cli: Holdfast, engine: En
         assert connection.execute(text("SELECT count(*) FROM operator_actions")).scalar_one() == before
 
 
-def test_stuck_deferred_command_is_reported_with_the_queue_and_consumer_it_waits_for(
+def test_stuck_deferred_command_is_reported_with_the_awaited_queue_and_consumer(
     cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     assert examine(cli)["deferred work"]["level"] == "ok"

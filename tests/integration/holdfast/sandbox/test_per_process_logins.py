@@ -173,7 +173,7 @@ def test_the_simulated_buyer_needs_a_key_and_a_valid_body(market):
         problem(post("/v1/sandbox/pay", content=body, headers={"Content-Type": "application/json"}), 400)
 
 
-def test_only_the_seller_page_process_has_its_signing_key_and_seller_links_load(installation):
+def test_only_the_seller_page_has_its_signing_key_and_links_load(installation):
     variables = _variables(installation, "sellers")
     assert not variables["HOLDFAST_ENCRYPTION_KEY"]
     users = [urlsplit(variables[f"HOLDFAST_{name}_URL"]).username for name in ("DATABASE", "BROKER")]

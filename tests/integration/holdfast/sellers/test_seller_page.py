@@ -334,7 +334,7 @@ def test_unpaid_payout_has_a_notice_until_the_seller_withdraws_again(market, ada
     assert notices(ada) == [("payout_rejected", "payout"), ("account_closed", "add_account")]
 
 
-def test_no_account_notice_becomes_a_waiting_notice_while_a_new_account_is_checked(market, ada):
+def test_seller_sees_a_waiting_notice_while_a_new_account_is_checked(market, ada):
     harness = market.harness
     harness.send_seller_requests(market.platform.removes_destination("ada", "d-1"))
     assert notices(ada) == [("no_account", "add_account")]

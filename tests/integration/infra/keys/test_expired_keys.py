@@ -46,7 +46,7 @@ def signed_hours_ago(engine, ingress, shop):
     [(3, 3, True), (1, 3, False), (3, 1, False)],
     ids=["may have arrived in time", "backdated", "signed after the expiry"],
 )
-def test_expired_key_verifies_only_if_signing_time_and_queue_watermark_precede_its_expiry(
+def test_key_verifies_only_if_signing_time_and_queue_watermark_precede_expiry(
     engine, ingress, signed_hours_ago, *, watermark, signed, is_authentic
 ):
     processed_until(engine, watermark)

@@ -36,7 +36,7 @@ def resigned(order: Delivery, *, webhook_id: str = "", timestamp: object = None)
     return replace(order, headers=sign_v1(SECRET, webhook_id, signed_at, order.body))  # type: ignore[arg-type]
 
 
-def test_batch_of_hmac_and_ed25519_signed_events_is_admitted_in_its_original_sequence(
+def test_batch_mixing_hmac_and_ed25519_signatures_is_admitted_in_original_sequence(
     gate: Gate, shop: str
 ) -> None:
     other = gate.a_shop()

@@ -33,7 +33,7 @@ def transactions(harness: Harness, published: list[StoredEvent]) -> Transactions
     return Transactions(harness.engine, after_commit=collect, grace_seconds=2.0)
 
 
-def test_event_emitted_again_under_the_same_id_is_published_with_its_original_content(
+def test_event_emitted_again_under_same_id_is_published_with_original_content(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
     """The event also keeps its original timestamp, although the second transaction runs later."""

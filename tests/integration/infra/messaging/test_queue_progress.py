@@ -48,7 +48,7 @@ def test_watermark_advances_only_after_every_consumer_has_reported_the_probe(con
     assert report(connection, probe) == probe.observed_from
 
 
-def test_report_from_a_consumer_that_subscribed_after_the_probe_does_not_advance_the_watermark(connection):
+def test_report_from_consumer_that_subscribed_after_probe_does_not_advance_watermark(connection):
     probe = observed(connection, 100, consumers=2)
     report(connection, probe)
     assert report(connection, probe, subscribed_seconds_ago=50) == NEVER
@@ -108,9 +108,7 @@ def test_leases_are_ignored_until_every_consumer_had_time_to_renew(connection):
 
 
 @pytest.mark.parametrize(("old_one", "holders"), [("overlaps", {"q": 1}), ("expired", {}), ("lost", {})])
-def test_leases_count_after_a_consumer_is_replaced_only_if_old_and_new_overlapped(
-    connection, old_one, holders
-):
+def test_leases_count_after_consumer_replacement_only_if_old_and_new_overlapped(connection, old_one, holders):
     old = lease(connection, expired_seconds_ago=1 if old_one == "expired" else -100)
     if old_one == "lost":
         connection.execute(text("DELETE FROM consumer_leases"))
@@ -125,7 +123,7 @@ def test_leases_are_ignored_while_an_older_version_may_still_be_consuming(connec
     assert report(connection, observed(connection, 10, consumers=2), consumer=alive) == NEVER
 
 
-def test_deleting_an_expired_lease_does_not_advance_the_watermark_to_an_older_probe(connection):
+def test_deleting_expired_lease_does_not_advance_watermark_to_an_older_probe(connection):
     alive = lease(connection, acquired_seconds_ago=9000)
     lease(connection, acquired_seconds_ago=9000, expired_seconds_ago=4000)
     report(connection, observed(connection, 5000, consumers=2), consumer=alive, subscribed_seconds_ago=9000)

@@ -160,7 +160,7 @@ def test_read_only_database_default_is_not_overridden(database_url: str) -> None
 
 
 @pytest.mark.parametrize("is_unit_of_work", [False, True], ids=["transaction", "unit of work"])
-def test_write_to_a_read_only_database_counts_as_an_outage_after_a_snapshot_read(
+def test_write_to_read_only_database_counts_as_outage_after_snapshot_read(
     database_url: str, *, is_unit_of_work: bool
 ) -> None:
     """

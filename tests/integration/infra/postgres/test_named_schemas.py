@@ -84,7 +84,7 @@ def sessions(shared_url):
         yield own, sibling, neighbour
 
 
-def test_custom_schema_has_the_same_objects_as_public_except_names_and_lock_ids(shared_url):
+def test_custom_schema_matches_public_schemas_objects_except_names_and_lock_ids(shared_url):
     def renamed(definition):
         for old, new in (
             (r"\bpublic\b", f'"{NAMED}"'),

@@ -120,7 +120,7 @@ def test_two_workers_racing_on_one_order_book_it_once(harness: Harness) -> None:
     [["a", "a", "a"], ["a", "b", "a"], ["'; --", "'; --", "'; --"]],
     ids=["equal", "mixed", "hostile"],
 )
-def test_bulk_insert_stores_each_rows_values_whether_a_column_is_constant_or_varies(
+def test_bulk_insert_stores_each_rows_values_for_constant_and_varying_columns(
     harness: Harness, types: list[str], *, optimistic: bool
 ) -> None:
     shop = harness.a_shop()

@@ -88,7 +88,7 @@ def _hanging_first(
     return hang_first
 
 
-def test_partial_batch_waits_for_the_running_batch_even_if_a_thread_is_free(
+def test_partial_batch_waits_for_the_running_batch_despite_a_free_thread(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
@@ -108,7 +108,7 @@ def test_partial_batch_waits_for_the_running_batch_even_if_a_thread_is_free(
     assert sizes == [1, 40, 20]
 
 
-def test_partial_batch_keeps_waiting_for_messages_when_one_of_two_slow_batches_ends(
+def test_partial_batch_keeps_waiting_when_one_of_two_slow_batches_ends(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """

@@ -128,7 +128,7 @@ def test_missing_exchange_neither_delays_nor_duplicates_other_messages(
     assert sorted(waits)[100] < 0.2
 
 
-def test_publishes_to_a_deleted_exchange_return_unknown_then_missing_until_it_is_redeclared(
+def test_publishing_to_a_deleted_exchange_returns_unknown_then_missing_until_redeclared(
     publisher: Publisher, url: str, exchange: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.3)

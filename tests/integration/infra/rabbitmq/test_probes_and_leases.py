@@ -41,7 +41,7 @@ def fast_renewal(monkeypatch):
     monkeypatch.setattr(leases, "_RETRY_SECONDS", 0)
 
 
-def test_consumer_keeps_reporting_probes_after_raising_its_prefetch_with_a_delivery_in_flight(url):
+def test_consumer_keeps_reporting_probes_after_raising_its_prefetch_during_a_delivery(url):
     """
     The test starts with redelivered probes, as consumers find them when they reconnect after a
     broker node is killed.

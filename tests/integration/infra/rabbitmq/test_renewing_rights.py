@@ -36,7 +36,7 @@ def refused(gate, user):
     return {name for name in tried if not tries(gate.url(user), writes("holdfast.inbound", name))}
 
 
-def test_broker_user_with_renewed_permissions_publishes_new_event_types_with_its_old_password(gate, admin):
+def test_user_with_renewed_permissions_publishes_new_event_types_with_old_password(gate, admin):
     gate.admit(user := user_with("acme", OLD_TYPES))
     assert refused(gate, user) > {"seller.verification_changed"}
     assert admin.read().outdated_senders == (gate.name(user),)

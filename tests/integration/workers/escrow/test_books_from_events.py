@@ -57,7 +57,7 @@ def balances(harness, shop, seller):
     }
 
 
-def test_books_kept_from_events_match_the_ledger_as_a_seller_incurs_and_repays_debt(harness, shop):
+def test_books_match_the_ledger_as_a_seller_incurs_and_repays_debt(harness, shop):
     platform = harness.platform(shop)
     seller = harness.a_seller(platform)
     harness.released_order(shop, splits={"other": 100_000})
@@ -131,7 +131,7 @@ def test_events_track_a_chargeback_that_notices_move_between_sellers(harness):
             assert balances(harness, cards.id, seller) == {"held": held, "available": available}
 
 
-def test_rejections_of_an_early_dispute_and_an_excessive_resolution_are_marked_reply_only(harness, shop):
+def test_rejections_of_early_dispute_and_excessive_resolution_are_marked_reply_only(harness, shop):
     order = order_data()
     [refused] = harness.send_buyer_requests(early := dispute_opened(shop, order, dispute_id="d"))
     harness.send_orders(order_paid(shop, order))

@@ -114,7 +114,7 @@ def client_money(harness, day):
         (4, 1, 2, 0),
     ],
 )
-def test_fee_set_on_a_split_overrides_the_shops_rate_and_shrinks_with_refunds(
+def test_splits_own_fee_overrides_the_shops_rate_and_shrinks_with_refunds(
     harness, clock, *, amount, fee, refunded, charged
 ):
     shop = a_shop(harness, fee_bps=250)
@@ -337,7 +337,7 @@ def test_a_late_refund_takes_the_sellers_part_and_the_fee_once(harness, clock):
     assert noticed_by(harness, change, shop=shop) == {"claims_add_up", "fees_are_of_the_terms"}
 
 
-def test_refund_window_is_fixed_when_the_order_is_held_and_starts_at_its_release(harness, clock):
+def test_refund_window_is_fixed_when_order_is_held_and_starts_at_release(harness, clock):
     shop = a_shop(harness)
     without = held_order(harness, shop)
     change_terms(harness, shop, refund_days=2)
@@ -437,7 +437,7 @@ def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):
     assert owed_by(harness, shop) == 0
 
 
-def test_refund_after_release_needs_a_funded_order_and_enough_payable_fees_to_return(harness, clock):
+def test_refund_after_release_needs_funded_order_and_enough_fees_to_return(harness, clock):
     shop = a_shop(harness, fee_bps=250, refund_days=14, funding="announced")
     unfunded = held_order(harness, shop, funded=False)
     order = released(harness, clock, shop)
@@ -481,7 +481,7 @@ def test_refunds_clawbacks_and_chargebacks_together_cannot_exceed_the_sale(harne
     assert available(harness, shop) == 12_300
 
 
-def test_chargeback_racing_a_late_refund_keeps_the_refund_unsent_and_creates_no_debt(harness, clock):
+def test_chargeback_racing_a_late_refund_keeps_it_unsent_without_creating_debt(harness, clock):
     shop = a_shop(harness, refund_days=14)
     order = released(harness, clock, shop)
     refund_id = fresh("r")

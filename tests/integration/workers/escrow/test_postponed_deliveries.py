@@ -268,7 +268,7 @@ def test_replayed_late_delivery_does_not_wait_for_a_deferred_cancellation(harnes
     assert types(harness.send_buyer_requests(cancellation)) == ["cancellation.rejected"]
 
 
-def test_replayed_postponement_is_accepted_if_a_restore_may_have_lost_the_shops_permission(harness, clock):
+def test_replayed_postponement_is_accepted_if_restore_may_have_lost_shops_permission(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     for lost_actions, answer in (
         ([{"action": "shop_terms_changed", "subject": shop}], "postponement.accepted"),
@@ -283,7 +283,7 @@ def test_replayed_postponement_is_accepted_if_a_restore_may_have_lost_the_shops_
             assert types(harness.send_buyer_requests(replayed(lost))) == [answer]
 
 
-def test_postponement_rejected_after_a_restore_does_not_reuse_its_lost_acceptances_event_id(harness, shop):
+def test_postponement_rejected_after_restore_does_not_reuse_lost_acceptances_event_id(harness, shop):
     event = order_postponed(shop, held_order(harness, shop), in_days(harness, 100))
     with suppress(InterruptedError), harness.transactions.begin("lost") as work:
         receive_round(work, [event])
@@ -315,9 +315,7 @@ def test_postponed_hold_is_not_released_while_its_delivery_event_has_failed(harn
     assert released(harness, clock, 1) == [SELLER]
 
 
-def test_hold_is_not_released_while_its_delivery_event_is_deferred_behind_a_postponement(
-    harness, clock, shop
-):
+def test_hold_is_not_released_while_delivery_event_waits_behind_a_postponement(harness, clock, shop):
     order = held_order(harness, shop)
     postponement = order_postponed(shop, order, in_days(harness, 31))
     delivery = order_delivered(shop, order)

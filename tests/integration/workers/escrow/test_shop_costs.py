@@ -95,7 +95,7 @@ def sold_and_paid_out(shop, seller="a", amount=10_000):
         (7_000, 7_000, None),
     ],
 )
-def test_shop_covers_a_sellers_refund_only_within_its_advance_limit_and_platform_balance(
+def test_shop_covers_sellers_refund_only_within_advance_limit_and_platform_balance(
     shop, limit, deposit, reason
 ):
     Shop(shop.harness, shop.currency).deposit(100_000)
@@ -141,7 +141,7 @@ def test_refunds_in_one_batch_cannot_together_overdraw_the_seller_and_platform_b
     assert shop.surplus() == 0
 
 
-def test_card_refund_advanced_by_the_shop_counts_the_providers_earlier_deduction_only_once(shop):
+def test_card_refund_advanced_by_shop_counts_providers_earlier_deduction_only_once(shop):
     shop.allow(refund_advance=10_000)
     shop.deposit(10_000)
     order = shop.order(splits={"a": 6_000, "b": 4_000})
@@ -165,9 +165,7 @@ def test_card_refund_advanced_by_the_shop_counts_the_providers_earlier_deduction
     ],
     ids=str,
 )
-def test_concurrent_refunds_and_seller_credits_cannot_exceed_the_platform_balance_or_a_limit(
-    shop, kinds, bound
-):
+def test_concurrent_refunds_and_seller_credits_cannot_exceed_platform_balance_or_limits(shop, kinds, bound):
     limit = 9_000 if bound == "limit" else 100_000
     shop.allow(refund_advance=limit, credit_limit=limit)
     shop.deposit(100_000 if bound == "limit" else 9_000)
@@ -189,7 +187,7 @@ def test_concurrent_refunds_and_seller_credits_cannot_exceed_the_platform_balanc
 # --- credits --------------------------------------------------------------------------------------
 
 
-def test_rejected_seller_credit_can_be_retried_under_its_id_and_is_paid_once(shop):
+def test_rejected_seller_credit_retried_under_its_id_is_paid_once(shop):
     shop.sell(b=10_000)
     first, second, third, fourth = (shop.credit("a", 1_500, credit_id="c-1") for _ in range(4))
     assert shop.ask(first) == ["insufficient_funds"]
@@ -234,7 +232,7 @@ def test_seller_credit_limit_is_daily_and_does_not_apply_to_operators(shop):
     assert shop.has("b") == 1_400
 
 
-def test_replayed_seller_credits_count_against_their_original_days_limit_while_new_ones_wait(shop):
+def test_replayed_seller_credits_count_against_their_original_days_limit(shop):
     harness = shop.harness
     shop.allow(credit_limit=1_000)
     shop.deposit(10_000)
@@ -259,7 +257,7 @@ def test_replayed_seller_credits_count_against_their_original_days_limit_while_n
     assert shop.has("b") == 1_000
 
 
-def test_replay_awaits_other_sellers_due_holds_only_if_the_shop_may_grant_seller_credits(shop):
+def test_replay_awaits_other_sellers_due_holds_only_if_seller_credits_are_allowed(shop):
     harness = shop.harness
     order = shop.order(splits={"b": 10_000})
     shop.settle(line("payment", order))
@@ -291,7 +289,7 @@ def test_seller_credit_needs_an_active_shop_and_a_known_unerased_seller(shop):
     assert answers == ["unknown_seller", "seller_erased", None, "shop_suspended", "invalid_data"]
 
 
-def test_seller_credit_waits_for_a_queued_chargeback_and_is_rejected_if_no_longer_covered(shop):
+def test_seller_credit_waits_for_queued_chargeback_and_is_rejected_if_uncovered(shop):
     shop.allow(credit_limit=10_000)
     order = sold_and_paid_out(shop)
     request = shop.credit("b", 1_000)
@@ -325,7 +323,7 @@ def test_forgiven_clawback_leaves_no_balance_and_cannot_be_undone(shop):
         shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
 
 
-def test_spent_clawback_cannot_be_undone_but_can_be_repaid_with_a_seller_credit(shop):
+def test_spent_clawback_cannot_be_undone_but_a_seller_credit_repays_it(shop):
     shop.sell(a=10_000)
     named = {"shop": shop.id, "currency": shop.currency, "why": "x"}
     shop.command(AddClawback(**named, seller="a", amount=700, name="k-1"))
@@ -340,7 +338,7 @@ def test_spent_clawback_cannot_be_undone_but_can_be_repaid_with_a_seller_credit(
     assert shop.surplus() == 0
 
 
-def test_refusal_to_accept_an_underpayment_states_the_deposit_that_the_shop_must_make(shop, harness):
+def test_refusal_to_accept_an_underpayment_states_the_shops_required_deposit(shop, harness):
     # A chargeback leaves the platform balance 9,000 short, so a shortage of 1 needs more than 1.
     harness.send_bank_events(bank_debited(debit_data(sold_and_paid_out(shop))))
     order = order_data(splits={"a": 5_000}, currency=shop.currency)
@@ -393,7 +391,7 @@ def test_refund_advance_seller_credit_and_sale_give_the_same_balances_in_any_ord
     assert shop.balances() == {"bank_cash": -11_000, "available": 1_400, "fees": 9_600}
 
 
-def test_seller_credit_is_added_in_full_to_the_proceeds_of_a_partly_refunded_sale(shop):
+def test_seller_credit_is_added_in_full_to_partly_refunded_sales_proceeds(shop):
     shop.allow(credit_limit=10_000)
     shop.deposit(2_000)
     data = {"splits": [{"seller_id": "a", "amount": 7_000, "fee": 0}], "amount": 7_000}
@@ -417,9 +415,7 @@ def test_seller_credit_is_added_in_full_to_the_proceeds_of_a_partly_refunded_sal
         (0, 10_000, 0, 0),
     ],
 )
-def test_refund_reduces_a_splits_fee_by_the_same_amount_before_or_after_release(
-    shop, before, after, kept, fee
-):
+def test_refund_reduces_a_splits_fee_equally_before_or_after_release(shop, before, after, kept, fee):
     """
     The amounts come from the shipping label example in the guide: a sale of 100.00 with a fee of
     14.00.

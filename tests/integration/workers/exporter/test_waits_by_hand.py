@@ -126,7 +126,7 @@ def test_downloaded_file_counts_as_unanswered_two_business_days_after_execution(
     assert REGISTRY.get_sample_value("holdfast_bank_files_unanswered") == unanswered
 
 
-def test_missing_day_is_reported_between_two_bank_exports_but_not_after_the_last_one(connector):
+def test_missing_day_is_reported_between_bank_exports_but_not_after_them(connector):
     def exported(*days):
         balances = {"opening_minor": 0, "closing_minor": 0, "net_minor": 0}
         row = {"account": "A", "currency": "EUR", "sequence": None, "page": 1, **balances}

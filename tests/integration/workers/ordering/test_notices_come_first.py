@@ -77,7 +77,7 @@ def test_another_shops_failed_dispute_notice_does_not_block_an_orders_release(ha
     retry(harness, foreign)
 
 
-def test_dispute_notice_sent_before_its_order_blocks_the_release_even_if_processed_late(harness, shop):
+def test_dispute_notice_sent_before_its_order_blocks_release_despite_late_processing(harness, shop):
     order = shop.order_data(splits=CART)
     harness.send_buyer_requests(open_dispute(shop, order))
     receive_orders(harness.transactions, [order_paid(shop.id, order)])
@@ -95,9 +95,7 @@ def test_dispute_notice_sent_before_its_order_blocks_the_release_even_if_process
 
 
 @pytest.mark.parametrize("has_failed", [False, True])
-def test_withdrawal_is_not_paid_ahead_of_a_pending_dispute_notice_that_charges_its_seller(
-    harness, shop, has_failed
-):
+def test_withdrawal_is_not_paid_before_pending_dispute_notice_charging_its_seller(harness, shop, has_failed):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.release(order)

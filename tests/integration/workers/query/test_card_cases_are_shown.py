@@ -35,7 +35,7 @@ def overdue(shop):
     return len(listed)
 
 
-def test_card_dispute_without_a_chargeback_entry_is_overdue_until_booked_won_or_resolved(cli, shop):
+def test_dispute_without_a_chargeback_entry_is_overdue_until_booked_won_or_resolved(cli, shop):
     reported, won, by_shop, by_operators = orders = [shop.order(splits=CART) for _ in range(4)]
     shop.settle(*(line("payment", order) for order in orders))
     for order in orders:
@@ -105,7 +105,7 @@ def test_trace_and_lists_show_a_freeze_before_the_settlement_arrives(cli, shop):
     assert "frozen, no_credit" in cli("order", "list", "--shop", shop.id).out
 
 
-def test_trace_shows_a_card_refund_from_its_early_notice_to_its_report_entry(cli, shop):
+def test_trace_shows_a_card_refund_from_early_notice_to_report_entry(cli, shop):
     def trace(id_, *more):
         return cli("trace", "--shop", shop.id, "--case", id_, *more)
 

@@ -62,7 +62,7 @@ def test_no_data_loss_is_reported_for_a_complete_database(copies: Copies) -> Non
 
 
 @pytest.mark.parametrize("relay_survives", [True, False])
-def test_restoring_an_older_copy_records_one_data_loss_with_its_start_and_end(
+def test_restoring_an_older_copy_records_one_data_loss_with_its_time_span(
     copies: Copies, *, relay_survives: bool
 ) -> None:
     first = copies.names[0]

@@ -122,7 +122,7 @@ def types_since(harness: Harness, withdrawal: str) -> list[str]:
     ]
 
 
-def test_imported_payout_above_the_balance_leaves_a_debt_that_the_next_release_repays(
+def test_import_above_the_balance_leaves_a_debt_that_the_next_release_repays(
     cli: Holdfast, lost: LostPayout
 ) -> None:
     """

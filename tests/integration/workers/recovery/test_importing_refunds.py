@@ -71,7 +71,7 @@ def test_a_lost_refund_is_imported_with_its_fee(cli, make_harness, bank):
         (["s-1=4000"], True, "no longer holds that amount: not_refundable"),
     ],
 )
-def test_refund_is_not_imported_unless_its_parts_match_the_banks_amount_and_the_holds(
+def test_refund_is_imported_only_if_its_parts_match_bank_amount_and_holds(
     cli: Holdfast,
     make_harness: HarnessFactory,
     bank: ListingBank,

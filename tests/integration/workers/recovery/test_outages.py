@@ -128,7 +128,7 @@ def test_restore_recovers_lost_outages_and_starts_one_at_the_last_checkpoint(cop
         assert starts(engine) == [now - timedelta(hours=2), now - timedelta(hours=1), checkpoint]
 
 
-def test_failed_api_check_is_not_recorded_until_a_restored_database_has_a_checkpoint(copies):
+def test_failed_api_check_is_not_recorded_until_restored_database_has_a_checkpoint(copies):
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()

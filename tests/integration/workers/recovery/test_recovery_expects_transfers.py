@@ -16,7 +16,7 @@ def expected_at_the_bank(harness):
         return {decision.subject for decision in compare_transfers(find_known_transfers(connection), [])}
 
 
-def test_refund_split_across_two_credits_is_expected_at_the_bank_as_two_transfers(cli, make_harness):
+def test_refund_split_across_two_credits_is_expected_as_two_bank_transfers(cli, make_harness):
     bank = ScriptedBank(submit=[SETTLED])
     order = Order(cli, bank, make_harness(bank))
     order.gets(6_000, 4_000)
@@ -75,7 +75,7 @@ class WholeRefund:
         return [decision.what for decision in decisions if decision.subject in ids]
 
 
-def test_bank_is_expected_to_list_each_attempts_amount_for_a_partly_returned_refund(make_harness):
+def test_each_attempt_of_a_partly_returned_refund_is_expected_with_its_amount(make_harness):
     refund = WholeRefund(make_harness, SETTLED)
     refund.bank.sends_back(refund.bank.submitted[0].end_to_end_id, returned_minor=9_700)
     refund.harness.collect_returns()
@@ -87,7 +87,7 @@ def test_bank_is_expected_to_list_each_attempts_amount_for_a_partly_returned_ref
     assert refund.reported(*statuses, more_minor=300) == ["transfer_of_another_amount"] * 2
 
 
-def test_refund_reduced_by_a_chargeback_is_expected_at_the_bank_with_the_amounts_sent(make_harness):
+def test_refund_reduced_by_a_chargeback_is_expected_with_the_amounts_sent(make_harness):
     refund = WholeRefund(make_harness, REJECTED, SETTLED)
     taken(refund.harness, refund.order, refund.line, 4_000)
     assert refund.reported(BankStatus.REJECTED) == []

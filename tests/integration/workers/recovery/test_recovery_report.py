@@ -65,7 +65,7 @@ def test_transfer_known_to_both_sides_is_not_reported_in_any_state(
 
 
 @pytest.mark.parametrize("state", ["checking", "pending"])
-def test_lost_payout_is_no_longer_reported_once_its_resent_withdrawal_is_in_progress(
+def test_lost_payout_is_not_reported_while_its_resent_withdrawal_is_in_progress(
     cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank, state: str
 ) -> None:
     """
@@ -89,7 +89,7 @@ def test_lost_payout_is_no_longer_reported_once_its_resent_withdrawal_is_in_prog
     assert reported(cli, bank) == {}
 
 
-def test_lost_payout_whose_resent_withdrawal_is_refused_is_reported_as_paid_though_refused(
+def test_lost_payout_is_reported_as_paid_if_its_resent_withdrawal_is_refused(
     cli: Holdfast, make_harness: HarnessFactory, bank: ListingBank
 ) -> None:
     """

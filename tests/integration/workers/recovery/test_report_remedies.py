@@ -52,7 +52,7 @@ def test_unmatched_credit_stays_in_the_recovery_report_until_it_is_booked(cli, m
     assert find_finding(cli, credit["bank_reference"]) is None
 
 
-def test_write_off_clears_the_finding_of_a_paid_refund_that_was_rejected_when_resent(cli, make_harness, bank):
+def test_write_off_clears_the_finding_of_a_paid_refund_rejected_when_resent(cli, make_harness, bank):
     harness = make_harness(bank)
     shop = harness.a_shop()
     refund = fresh("r")

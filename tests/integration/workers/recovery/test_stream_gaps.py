@@ -56,12 +56,12 @@ def test_data_loss_records_a_stream_gap_if_the_broker_connection_dropped_earlier
     assert f"{loss.gap.since:%H:%M:%S}" in describe_unresolved_loss([loss])
 
 
-def test_data_loss_records_a_stream_gap_if_the_connection_dropped_after_the_last_checkpoint(copies, relay):
+def test_disconnection_after_the_last_checkpoint_is_recorded_as_a_stream_gap(copies, relay):
     assert lose_data(copies, relay, meanwhile=relay._stream.close, survives=True).gap is not None
 
 
 @pytest.mark.parametrize("other_stays", [True, False])
-def test_data_loss_records_a_stream_gap_at_a_relays_start_unless_another_stayed_connected(
+def test_relay_start_is_recorded_as_a_gap_unless_another_relay_stayed_connected(
     copies, engine, relay, other_stays
 ):
     new = copies.relay(engine)
@@ -72,7 +72,7 @@ def test_data_loss_records_a_stream_gap_at_a_relays_start_unless_another_stayed_
 
 
 @pytest.mark.parametrize("behind", [None, RETAINED_QUEUES[0], RETAINED_QUEUES[-1]])
-def test_data_loss_records_a_stream_gap_unless_every_queue_was_processed_past_it(
+def test_stream_gap_is_recorded_unless_every_queue_was_processed_past_it(
     copies, engine, relay, behind, monkeypatch
 ):
     monkeypatch.setattr("workers.recovery.data_loss_detection.RECOVERY", timedelta(0))

@@ -113,9 +113,7 @@ class Market:
         relay_since(self.harness, mark)
 
 
-def test_covering_a_lost_payout_before_its_debit_pays_the_seller_once_without_pausing_payouts(
-    cli, make_harness, bank
-):
+def test_seller_is_paid_once_if_lost_payout_is_covered_before_its_debit(cli, make_harness, bank):
     market = Market(cli, make_harness(bank), "CNY")
     market.run("bank", "account", "payouts", "sim", market.account)
     lost = lost_payout(bank, market.shop, "w-1", LOST)

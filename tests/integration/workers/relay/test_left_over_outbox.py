@@ -47,7 +47,7 @@ def test_relay_catches_up_oldest_first_after_a_day_of_downtime(engine: Engine, b
 
 
 @pytest.mark.parametrize(("due_in", "is_left_over"), [("-1 s", True), ("50 s", False), ("1 day", True)])
-def test_relay_takes_an_unpublished_outbox_row_unless_it_is_within_its_grace_period(
+def test_relay_takes_an_unpublished_outbox_row_unless_within_its_grace_period(
     engine: Engine, harness: Harness, backlog: list[int], due_in: str, *, is_left_over: bool
 ) -> None:
     harness.execute(f"UPDATE outbox SET next_attempt_at = clock_timestamp() + interval '{due_in}'")

@@ -111,7 +111,7 @@ def test_pending_message_with_encrypted_content_is_deleted_after_seven_days(
     assert count_pending_after_cleanup(harness) == left
 
 
-def test_deferral_gauge_shows_an_events_age_even_after_its_queue_has_caught_up(harness, order):
+def test_deferral_gauge_shows_an_events_age_even_after_its_queue_catches_up(harness, order):
     with harness.backlog(order.queue_name):
         harness.send_buyer_requests(dispute_opened(harness.a_shop(), order_data(), dispute_id="d-1"))
     harness.execute("UPDATE pending_events SET first_seen_at = first_seen_at - interval '1 day'")

@@ -156,9 +156,7 @@ def no_recent_release(harness):
         )
 
 
-def test_lost_release_command_causes_a_warning_while_other_holds_are_released_on_time(
-    harness, no_recent_release
-):
+def test_lost_release_command_causes_a_warning_while_other_releases_are_on_time(harness, no_recent_release):
     for _ in range(2):
         a_due_hold_without_timer(harness, shop := harness.a_shop())
         punctual = harness.value("SELECT hold_id FROM holds WHERE shop_id = :shop", shop=shop)
@@ -263,7 +261,7 @@ def test_backlog_of_payments_is_scanned_in_pages(harness: Harness, monkeypatch: 
     harness.run()
 
 
-def test_overdue_scan_alerts_and_resends_nothing_while_access_to_a_queue_is_refused(harness: Harness) -> None:
+def test_overdue_scan_alerts_and_resends_nothing_while_queue_access_is_refused(harness: Harness) -> None:
     an_order_without_holds(harness, harness.a_shop())
 
     def refused(queue: str) -> int:
@@ -279,7 +277,7 @@ def test_overdue_scan_alerts_and_resends_nothing_while_access_to_a_queue_is_refu
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 0
 
 
-def test_queue_depth_check_raises_on_refused_access_but_not_on_a_missing_queue(broker_url: str) -> None:
+def test_queue_depth_check_raises_for_refused_access_but_not_for_missing_queues(broker_url: str) -> None:
     """
     RabbitMQ 4.3 refuses the check if the relay has no permission on the queue. Treating the refusal
     as an unknown depth would stop the overdue scan silently.

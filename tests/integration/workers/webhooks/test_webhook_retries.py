@@ -49,9 +49,7 @@ def test_time_in_a_backlog_does_not_lengthen_the_retry_delay(a_shop):
 
 
 @pytest.mark.parametrize("first_failed_at", ["NULL", "now() - interval '9 days'"])
-def test_retry_delay_counts_from_queueing_if_the_first_failure_time_is_missing_or_stale(
-    a_shop, first_failed_at
-):
+def test_retry_delay_counts_from_queueing_without_a_usable_first_failure_time(a_shop, first_failed_at):
     shop = a_shop().connect()
     fail_once(shop)
     retry_now(shop, f"queued_at = now() - interval '1 hour', first_failed_at = {first_failed_at}")

@@ -86,7 +86,7 @@ def models_in(annotation):
 
 
 @EACH_HASH
-def test_audit_hashes_the_same_fields_as_the_events_model_in_the_same_order(check, type_):
+def test_audit_hashes_the_event_models_fields_in_the_same_order(check, type_):
     fields = list(content_fields(INBOUND[type_]))
     expected = {tuple(fields), tuple(name for name in fields if name != TRIED_WITHOUT.get(type_))}
     assert {tuple(spelled.fields) for spelled in SPELLED[check] if spelled.type_ == type_} == expected

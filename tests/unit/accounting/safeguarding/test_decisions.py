@@ -55,7 +55,7 @@ def test_a_clawback_from_one_seller_keeps_the_other_sellers_hold_backed():
     assert allocated(60, reversed=60, recovered=60, held=40) == unfunded(lost=60)
 
 
-def test_clawback_is_expected_only_for_a_loss_from_a_reversal_that_is_not_yet_recovered():
+def test_clawback_is_expected_only_for_an_unrecovered_loss_from_a_reversal():
     assert allocated(100, reversed=100, held=40) == unfunded(held=40, lost=60, to_claw_back=60)
     assert allocated(100, reversed=100, recovered=30).to_claw_back_minor == 70
     assert allocated(100).to_claw_back_minor == 0
@@ -145,7 +145,7 @@ def test_providers_deduction_applies_only_to_each_holds_first_clawback():
     assert clawed(clawback(50, deducted=50), clawback(150, deducted=50, hour=8)) == ClawedBack(0, 5)
 
 
-def test_shops_share_of_clawbacks_is_capped_by_the_providers_deduction_for_the_order():
+def test_shops_share_of_an_orders_clawbacks_is_capped_by_the_providers_deduction():
     cart = (clawback(100, seller=seller, withdrawable=0, deducted=150) for seller in ("anna", "bert"))
     assert clawed(*cart) == ClawedBack(0, 150)
 

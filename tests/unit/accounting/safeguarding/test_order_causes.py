@@ -5,7 +5,7 @@ from ledger.posting_causes import PURPOSE_OF
 from ledger.postings import ACCOUNTS_OF, PostingKind
 
 
-def test_safeguarding_links_every_kind_of_escrow_posting_to_its_order_except_carry_overs():
+def test_every_escrow_posting_kind_except_carry_overs_is_linked_to_its_order():
     not_followed = {
         kind
         for kind, accounts in ACCOUNTS_OF.items()

@@ -125,7 +125,7 @@ def test_entry_with_a_return_indicator_is_a_reversal_whatever_its_code(lines, of
 
 
 @pytest.mark.parametrize("path", ["RmtInf/Strd/AddtlRmtInf", "RmtInf/Strd/RfrdDocInf/Nb", "AddtlTxInf"])
-def test_reference_is_found_in_additional_text_or_document_number_if_the_remittance_has_none(lines, path):
+def test_reference_lookup_falls_back_to_additional_text_or_document_number(lines, path):
     assert lines(entry("1.00", tx("1.00", "Transfer", more=tag(path, A))))[0][2] == A
     assert lines(entry("1.00", tx("1.00", more=tag(path, A))), patterns=())[0][2] == A
     assert lines(entry("1.00", tx("1.00", B, more=tag(path, A))))[0][2] == B

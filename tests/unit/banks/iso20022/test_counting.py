@@ -113,9 +113,7 @@ def test_equal_entry_in_another_file_is_booked_only_if_balances_or_dates_differe
     [([CREDIT], 2, (2, False)), ([CREDIT], 1, (1, True)), ([CREDIT, SWEEP], 1, (1, False))],
     ids=["the next statement", "an earlier download, or not", "a copy"],
 )
-def test_entry_repeated_after_a_zero_sum_statement_is_booked_only_with_a_new_statement_number(
-    entries, number, expected
-):
+def test_entry_repeated_after_a_zero_sum_statement_needs_a_new_statement_number(entries, number, expected):
     assert (
         outcome(extract("first", 100, [CREDIT, SWEEP]), extract("second", 100, entries, number)) == expected
     )

@@ -134,7 +134,7 @@ def test_batch_without_details_settles_its_file_if_the_total_matches(read) -> No
         (iso.Entry("10.00", "DBIT", end_to_end_id="w-1", code="PMNT/RCDT/ESCT"), OURS, "reversal"),
     ],
 )
-def test_unrelated_entry_is_not_classified_as_our_transfer_just_because_it_quotes_its_id(
+def test_unrelated_entry_quoting_our_transfers_id_is_not_classified_as_that_transfer(
     read,
     entry: iso.Entry,
     transfer: OurTransfer,

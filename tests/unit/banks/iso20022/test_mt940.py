@@ -230,7 +230,7 @@ def test_configured_encoding_is_used_unless_the_file_has_a_byte_order_mark(tmp_p
     ],
     ids=["times", "time in remarks", "break before amount", "break before type", "decimal points"],
 )
-def test_statement_is_read_despite_stray_line_breaks_tag_like_text_or_decimal_points(read, content):
+def test_statement_is_read_despite_stray_newlines_tag_like_text_or_decimal_points(read, content):
     [(_, entry), (statement, _)] = read(content)
     assert (entry.signed_minor, statement.closing_minor) == (1250, 1250)
     assert entry.details[0].text[0].startswith(A)

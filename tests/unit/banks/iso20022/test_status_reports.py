@@ -80,7 +80,7 @@ def test_a_duplicate_is_recognised_among_several_reasons(read):
     assert outcomes(parsed) == (HELD, HELD)
 
 
-def test_unlisted_payment_is_held_if_the_report_counts_more_rejections_than_it_lists(read):
+def test_unlisted_payment_is_held_if_more_rejections_are_counted_than_listed(read):
     count = b"</GrpSts><NbOfTxsPerSts><DtldNbOfTxs>2</DtldNbOfTxs><DtldSts>RJCT</DtldSts></NbOfTxsPerSts>"
     [parsed] = read(status_report("HF-1", "PART", payments=[("a", "RJCT")]).replace(b"</GrpSts>", count))
     assert outcomes(parsed) == (REJECTED, HELD)
@@ -108,7 +108,7 @@ def test_a_rejected_batch_belongs_to_the_file_that_its_id_names(read):
         ("RCVC", "PATC", 1, False),
     ],
 )
-def test_payment_held_by_the_bank_is_cleared_only_by_a_later_acceptance_status(
+def test_payment_held_by_the_bank_is_cleared_only_by_a_later_acceptance(
     code, held_with, minutes_later, expected
 ):
     payment = SentPayment(

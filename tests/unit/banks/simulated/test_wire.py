@@ -56,7 +56,7 @@ def test_a_transfer_may_have_a_creditor_address() -> None:
     assert "Bahnhofstrasse" not in repr(request)
 
 
-def test_content_hash_of_a_transfer_without_an_address_is_the_sha256_of_its_json() -> None:
+def test_transfer_without_an_address_hashes_to_the_sha256_of_its_json() -> None:
     body = json.dumps(TRANSFER_JSON, separators=(",", ":")).encode()
     assert read_request(TRANSFER, body).content_hash() == hashlib.sha256(body).hexdigest()
 

@@ -117,7 +117,7 @@ def test_every_error_survives_pickling():
         assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
 
 
-def test_answer_to_has_the_request_id_for_refund_accepted_but_not_for_refund_settled():
+def test_answer_to_names_the_request_for_accepted_but_not_settled_refunds():
     def answer_to(type_, **data):
         return Event({"id": "1", "type": type_, "data": data}).answer_to
 
@@ -157,7 +157,7 @@ def _printed(raised):
     ],
     ids=range(7),
 )
-def test_secret_passed_instead_of_a_file_path_does_not_appear_in_the_error(secret, options):
+def test_error_does_not_reveal_a_secret_passed_as_a_file_path(secret, options):
     for given in secret, Path(secret):
         for option, advice in ("key", r"SigningKey\(text\)"), ("holdfast_keys", "keys public"):
             with pytest.raises(BadKey, match=advice) as raised:

@@ -105,7 +105,7 @@ def test_client_shortens_a_reason_that_exceeds_the_event_size(sender):
 
 
 @pytest.mark.parametrize("reason", [0, 17, False, [], {}])
-def test_non_string_reason_is_sent_unchanged_by_the_client_and_refused_by_the_api(sender, reason):
+def test_non_string_reason_is_sent_unchanged_and_refused_by_the_api(sender, reason):
     dispute = DISPUTE | {"reason": reason}
     assert from_client(sender, dispute) == dispute
     with pytest.raises(Problem, match="reason"):

@@ -178,9 +178,7 @@ def test_http_publisher_requires_an_api_url_and_an_ed25519_key(connect):
         ({"broker_url": "amqp://unused.invalid"}, ["acme.key", "acme.api-key"], "acme.key"),
     ],
 )
-def test_publisher_signs_with_the_key_beside_the_shop_file_and_sends_no_authorization_header(
-    broker, files, expected, api, tmp_path
-):
+def test_publisher_signs_with_the_key_beside_the_shop_file(broker, files, expected, api, tmp_path):
     shop_file = tmp_path / "acme.holdfast.json"
     keys = json.loads((tmp_path / "keys.json").read_text())
     shop_file.write_text(json.dumps({"shop": "acme", "api_url": api.url} | broker | keys))
@@ -385,7 +383,7 @@ def test_call_without_an_order_waits_for_all_earlier_calls(api, connect):
     assert received(api)[-1] == "resolution"
 
 
-def test_calls_queued_behind_a_failed_call_fail_unsent_and_a_later_call_succeeds(api, connect):
+def test_calls_queued_behind_a_failed_call_fail_unsent_but_later_ones_succeed(api, connect):
     api.retry_after = "3600"
 
     async def main():
@@ -488,7 +486,7 @@ def test_up_to_32_events_are_published_concurrently_while_64_requests_await_answ
     asyncio.run(main())
 
 
-def test_calls_stay_in_sequence_across_event_loops_and_close_waits_for_pending_calls(api, connect):
+def test_calls_stay_in_sequence_across_event_loops_and_close_waits_for_them(api, connect):
     publisher = connect(broker_url=None)
     asyncio.run(start_held(api, publisher, "order", "o-2"))
 

@@ -43,7 +43,7 @@ AMOUNT_OPTIONS = [
         ("9999999999999.99 EUR", Amount(10**15 - 1, "EUR")),
     ],
 )
-def test_bare_integer_is_parsed_as_minor_units_and_an_amount_with_currency_as_major_units(text, amount):
+def test_bare_integer_means_minor_units_and_amount_with_currency_means_major_units(text, amount):
     assert parse_amount(text) == amount
 
 

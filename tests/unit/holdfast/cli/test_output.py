@@ -92,7 +92,7 @@ def test_an_invisible_character_cannot_disguise_an_id_or_a_formula():
         ("1+1=2, a-b; c@d", "1+1=2, a-b; c@d"),
     ],
 )
-def test_csv_formula_after_a_separator_inside_a_cell_is_escaped_with_an_apostrophe(text, written):
+def test_csv_formula_after_a_separator_inside_a_cell_is_escaped(text, written):
     assert [*csv.reader(as_csv_text(["a"], [[text]]).splitlines())] == [["a"], [written]]
 
 

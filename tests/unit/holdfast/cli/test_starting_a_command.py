@@ -51,7 +51,7 @@ def test_command_imports_no_other_command_module() -> None:
 
 
 @pytest.mark.parametrize("line", ["order list acme", "shop list", "trace --shop acme --order o-1"])
-def test_read_only_commands_do_not_import_heavy_libraries_that_they_do_not_use(
+def test_read_only_commands_do_not_import_unneeded_heavy_libraries(
     line: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Imports account for nearly all of a command's start-up time."""

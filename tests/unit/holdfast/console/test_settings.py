@@ -52,7 +52,7 @@ def test_console_refuses_to_start_with_unsafe_or_incomplete_network_settings(con
 
 
 @pytest.mark.parametrize("variables", [PUBLIC | TLS, PUBLIC | {"PROXIES": "192.0.2.7, 2001:db8::/64"}])
-def test_console_may_listen_on_a_public_address_with_tls_or_a_configured_proxy(configure, variables):
+def test_listening_on_a_public_address_is_allowed_with_tls_or_a_proxy(configure, variables):
     exposure = read_exposure(configure(variables))
     assert exposure.host == "console.example.com"
     assert exposure.is_https is True

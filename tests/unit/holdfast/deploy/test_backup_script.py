@@ -61,9 +61,7 @@ def script(tmp_path):
     [("keep_done_days = 40", {"old and absent.xml"}), ("", set()), ("keep_done_days = 1", set())],
     ids=["set", "unset", "invalid"],
 )
-def test_backup_deletes_a_statement_only_if_past_retention_and_gone_from_the_machine(
-    script, setting, deleted
-):
+def test_statement_is_deleted_only_if_past_retention_and_gone_from_the_machine(script, setting, deleted):
     script.profile.write_text(f"{GERMAN}{setting}\n")
     ages_days = {"old and absent.xml": 40.1, "young and absent.xml": 39.9, "old and present.xml": 400}
     for name, age_days in ages_days.items():

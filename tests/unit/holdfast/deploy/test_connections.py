@@ -48,7 +48,7 @@ def test_manifests_and_manual_state_the_same_connection_limits():
         assert re.findall(r"up to (\d+) (?:database conn|of the database)", text) == [str(per_process())]
 
 
-def test_doctors_connection_pool_count_equals_the_number_of_processes_with_a_database_role():
+def test_doctor_counts_one_connection_pool_per_process_with_a_database_role():
     assert sum(process.role is not None for process in PROCESSES.values()) == POOLS
 
 

@@ -144,7 +144,7 @@ def test_idle_storage_is_taken_over_despite_future_timestamps(restore, change):
     assert TOOK_OVER in done.stdout
 
 
-def test_restore_watches_the_storage_for_writes_for_one_and_a_half_archive_timeouts(restore):
+def test_restore_watches_storage_for_writes_for_150_percent_of_the_archive_timeout(restore):
     settings = (CHECKOUT / "holdfast/deploy/files/backup/postgresql.conf.j2").read_text()
     timeout_seconds = int(re.search(r"archive_timeout = (\d+)\n", settings)[1])
     watch_seconds = int(re.search(r"slept (\d+)", restore.call("require_quiet_storage").stdout)[1])
@@ -152,7 +152,7 @@ def test_restore_watches_the_storage_for_writes_for_one_and_a_half_archive_timeo
 
 
 @pytest.mark.parametrize("progress", [":", "mark_done take-over; remember owner $(cat $FOLDER/owner)"])
-def test_resumed_restore_skips_the_wait_for_writes_on_storage_that_it_already_owns(restore, progress):
+def test_resumed_restore_skips_waiting_for_writes_on_storage_it_already_owns(restore, progress):
     write(restore.folder / "owner", "ours")
     write(restore.storage / "owner", "ours")
     done = restore.call(f"{progress}; {_UP_TO_THE_TAKE_OVER}", typed="no\n", meanwhile=ARCHIVE_A_LOG)
@@ -176,7 +176,7 @@ def test_restore_warns_if_the_restored_version_cannot_report_debits_of_unknown_p
 
 
 @pytest.mark.parametrize("is_deleted", [True, False])
-def test_resumed_restore_keeps_the_restored_from_copy_marker_only_if_the_storage_has_it(restore, is_deleted):
+def test_resumed_restore_keeps_the_copy_marker_only_if_the_storage_has_it(restore, is_deleted):
     if is_deleted:
         (restore.storage / MARKER).unlink()
     done = restore.call("step() { :; }; restore_files")

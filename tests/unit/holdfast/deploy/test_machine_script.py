@@ -132,7 +132,7 @@ def test_restore_on_the_backups_debian_release_is_accepted(functions, debian, ar
     assert functions.check_backup(archive).returncode == 0
 
 
-def test_broker_admin_password_is_passed_in_a_temporary_file_and_not_as_an_argument(functions):
+def test_broker_admin_password_is_passed_by_temporary_file_not_as_an_argument(functions):
     (functions.folder / "admin.password").write_text("0123abcd\n")
     rabbitmqctl = """rabbitmqctl() {
         echo "$*" >> arguments

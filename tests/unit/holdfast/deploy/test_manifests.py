@@ -93,7 +93,7 @@ def argo(manifest: Manifest, key: str, default: str = "") -> str:
     return manifest.document["metadata"].get("annotations", {}).get(f"argocd.argoproj.io/{key}", default)
 
 
-def test_argo_cd_sync_waves_deploy_the_migration_then_approvals_then_workers_then_relay() -> None:
+def test_argo_cd_deploys_the_migration_then_approvals_then_workers_then_relay() -> None:
     pods = workloads()
     approvals = pods.pop("approvals")
     relay = pods.pop("relay")

@@ -147,9 +147,7 @@ RISK = Diagnosis("payouts", True, "paused", "resume them")
         ),
     ],
 )
-def test_doctor_lists_each_check_once_and_exits_1_for_errors_but_not_warnings(
-    found, levels, last_line, monkeypatch, capsys
-):
+def test_doctor_exits_1_for_errors_but_not_for_warnings(found, levels, last_line, monkeypatch, capsys):
     exit_code = int("error" in levels)
     monkeypatch.setattr(doctor, "_CHECKS", [DoctorCheck("all", lambda: found)])
     assert cli.main(["doctor"]) == exit_code

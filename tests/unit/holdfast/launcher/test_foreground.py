@@ -66,7 +66,7 @@ def next_event(process, name):
     return next(line for line in map(json.loads, process.stdout) if line["event"] == name)
 
 
-def test_worker_runs_in_the_launchers_process_and_reads_no_other_workers_env_file(tmp_path):
+def test_worker_runs_in_the_launchers_process_without_other_workers_env_files(tmp_path):
     (tmp_path / "settings.env").write_text("SHARED=all\nOWN=overridden\n")
     (tmp_path / "relay.env").write_text("# a comment\nOWN='a $secret # with spaces'\n")
     (tmp_path / "query.env").write_text("SHARED=leaked\n")

@@ -62,7 +62,7 @@ def test_cache_folder_owned_by_another_user_is_refused(
         programs.cache_folder()
 
 
-def test_fallback_cache_folder_is_used_if_the_path_is_unwritable_non_ascii_or_has_spaces(
+def test_cache_uses_a_fallback_folder_if_its_path_is_unusable(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.delenv(programs.CACHE_VARIABLE, raising=False)
@@ -202,7 +202,7 @@ def test_unpacked_server_starts_with_its_bundled_libraries(tmp_path: Path) -> No
 
 @pytest.mark.system
 @pytest.mark.parametrize("file", ["schemas/__init__.py", "workers.py", "infra/__init__.py"])
-def test_module_that_shadows_a_holdfast_package_exits_2_with_a_one_line_error(tmp_path, file):
+def test_module_shadowing_a_holdfast_package_exits_2_with_a_one_line_error(tmp_path, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).touch()
     command = [sys.executable, "-m", "holdfast", "status"]

@@ -170,7 +170,7 @@ ctypes.CDLL(None).pthread_exit(None)
 
 
 @pytest.mark.system
-def test_port_is_reused_after_killing_a_server_whose_main_thread_had_already_exited(tmp_path):
+def test_port_is_reused_after_killing_a_server_whose_main_thread_had_exited(tmp_path):
     chosen = choose_ports(tmp_path / "ports.json", ["server"])
     server = start_background(
         [sys.executable, "-c", _SERVER_WITHOUT_MAIN_THREAD, str(chosen["server"])],

@@ -102,7 +102,7 @@ def test_every_next_step_has_a_label_and_leads_to_a_screen():
     )
 
 
-def test_every_api_reason_for_blocking_withdrawals_has_a_seller_page_notice_unless_exempted():
+def test_every_api_reason_for_blocking_withdrawals_has_a_notice_unless_exempted():
     notices = {
         "password_reset": NoticeCause.RESET_OPEN,
         "cooling_off": NoticeCause.PAYOUT_COOLING_OFF,

@@ -95,7 +95,7 @@ def test_every_real_public_key_is_accepted(seed: bytes) -> None:
 
 
 @given(st.binary(max_size=40))
-def test_public_key_check_accepts_only_32_bytes_and_raises_only_bad_public_key(raw: bytes) -> None:
+def test_public_key_check_accepts_only_32_bytes_and_raises_no_unexpected_error(raw: bytes) -> None:
     try:
         check_public_key(raw)
     except BadPublicKey:

@@ -91,7 +91,7 @@ def test_last_matching_key_is_tried_first_against_all_ten_signatures(monkeypatch
     assert checked == [EIGHT_KEYS[7].material] * 10
 
 
-def test_valid_second_signature_is_accepted_for_any_mix_of_eight_hmac_and_ed25519_keys(
+def test_valid_second_signature_is_accepted_with_eight_keys_mixing_hmac_and_ed25519(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """

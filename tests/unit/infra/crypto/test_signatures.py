@@ -199,7 +199,7 @@ def test_signature_by_a_key_without_the_scope_is_refused() -> None:
     assert refusal(V1A_HEADERS, V1A_KEY, scope="sellers").reason is QuarantineReason.WRONG_SCOPE
 
 
-def test_message_with_two_signatures_is_accepted_if_one_key_has_the_required_scope() -> None:
+def test_doubly_signed_message_is_accepted_if_one_key_has_the_required_scope() -> None:
     sellers = VerifyingKey(
         key_id="s", scheme=Scheme.HMAC_SHA256, scopes=frozenset({"sellers"}), material=SECRET
     )

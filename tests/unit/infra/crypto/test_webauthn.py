@@ -85,7 +85,7 @@ def test_configured_url_is_normalized_to_the_browsers_origin(setting, in_browser
     assert registered(Device(in_browsers), RelyingParty(HttpUrl(setting)))
 
 
-def test_registration_accepts_a_1023_byte_credential_id_and_refuses_a_sha_1_key():
+def test_registration_accepts_1023_byte_credential_ids_and_refuses_sha_1_keys():
     device = Device()
     device.credential_id = os.urandom(1023)
     device.cose_key = lambda: {1: 3, 3: -257, -1: os.urandom(512), -2: b"\1\0\1"}

@@ -100,7 +100,7 @@ def test_confirmed_time_keeps_advancing_after_the_host_clock_is_set_back() -> No
     assert clocks.known.confirmed_until() == NOON + timedelta(days=7) + BOUND
 
 
-def test_confirmed_time_follows_the_host_clock_if_the_database_is_ahead_from_the_start() -> None:
+def test_confirmed_time_follows_the_host_clock_if_the_database_starts_ahead() -> None:
     """The process cannot know which clock is wrong, so a deadline must have passed on both clocks."""
     clocks = Clocks(database=NOON + HOUR)
     clocks.read_database_time()

@@ -139,7 +139,7 @@ def test_delayed_command_arrives_identical_to_an_undelayed_one(delay_ms: int, qu
 
 
 @pytest.mark.parametrize("delay_ms", [1, 999, 1000, 1001, MAX_DELAY_MS - 1, MAX_DELAY_MS])
-def test_minimum_and_maximum_delays_are_never_early_and_less_than_a_second_late(delay_ms: int) -> None:
+def test_minimum_and_maximum_delays_are_never_early_and_under_a_second_late(delay_ms: int) -> None:
     _, waited_ms, _ = _follow_route(*route("escrow.release", delay_ms))
     assert delay_ms <= waited_ms < delay_ms + 1000
 

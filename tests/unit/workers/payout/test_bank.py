@@ -202,7 +202,7 @@ def test_bank_response_still_exposes_the_field_names_of_earlier_versions():
     )
 
 
-def test_status_is_never_seen_only_if_a_query_response_says_so_for_that_transfer() -> None:
+def test_never_seen_status_requires_a_query_response_naming_that_transfer() -> None:
     with bank_server(json_reply(404, error="never_seen", end_to_end_id="e/1")) as url:
         assert HttpBank(url, timeout_s=5).find("e/1").status is BankStatus.NEVER_SEEN
         assert HttpBank(url, timeout_s=5).find("e/2").status is BankStatus.UNKNOWN

@@ -128,7 +128,7 @@ THROUGH_A_RUNG = {"body": AN_ORDER, "exchange": "holdfast.delay.rung.0"}
 
 
 @pytest.mark.parametrize("queue", ["payment.intake", "quarantine"])
-def test_event_quarantined_after_a_delayed_retry_is_replayed_with_its_type_as_routing_key(queue: str) -> None:
+def test_event_quarantined_after_a_delayed_retry_is_routed_by_type_on_replay(queue: str) -> None:
     """
     With queue="quarantine", the event was already replayed once with the delay queues' routing
     key instead of its type, and was quarantined again.
@@ -200,7 +200,7 @@ def test_twice_orphaned_message_is_replayed_to_its_first_target() -> None:
         ("escrow.hold", ("holdfast.deliver", "escrow.hold")),
     ],
 )
-def test_dead_letter_from_a_delayed_retry_is_replayed_with_its_original_exchange_and_key(
+def test_dead_letter_from_a_delayed_retry_keeps_its_original_exchange_and_key(
     queue: str, first: tuple[str, str]
 ) -> None:
     message = replayed_message(

@@ -48,14 +48,14 @@ def listed(bank_status: BankStatus, *, amount: int = 100, id_: str = "a") -> Lis
         ("rejected", BankStatus.RETURNED),
     ],
 )
-def test_transfer_that_matches_the_bank_or_will_be_updated_automatically_is_no_discrepancy(
+def test_transfer_matching_the_bank_or_awaiting_automatic_update_is_no_discrepancy(
     state: str, bank_status: BankStatus
 ) -> None:
     assert list(compare_transfers([known(state)], [listed(bank_status)])) == []
 
 
 @pytest.mark.parametrize("bank_status", [BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED])
-def test_transfer_executed_by_the_bank_but_missing_from_the_database_is_a_discrepancy(
+def test_bank_executed_transfer_missing_from_the_database_is_a_discrepancy(
     bank_status: BankStatus,
 ) -> None:
     (decision,) = compare_transfers([], [listed(bank_status)])
@@ -63,12 +63,12 @@ def test_transfer_executed_by_the_bank_but_missing_from_the_database_is_a_discre
     assert "1.00 CNY" in decision.detail
 
 
-def test_transfer_rejected_by_the_bank_and_missing_from_the_database_is_no_discrepancy() -> None:
+def test_bank_rejected_transfer_missing_from_the_database_is_no_discrepancy() -> None:
     assert list(compare_transfers([], [listed(BankStatus.REJECTED)])) == []
 
 
 @pytest.mark.parametrize("bank_status", [BankStatus.PENDING, BankStatus.SETTLED])
-def test_transfer_rejected_in_the_database_but_paid_by_the_bank_is_a_discrepancy(
+def test_transfer_recorded_as_rejected_but_paid_by_the_bank_is_a_discrepancy(
     bank_status: BankStatus,
 ) -> None:
     """
@@ -89,7 +89,7 @@ def test_accepted_transfer_that_the_bank_does_not_list_needs_a_decision(state: s
 @pytest.mark.parametrize(
     "state", ["checking", "pending", "ready", "waiting", "rejected", "sending", "unknown", SETTLED_BY_HAND]
 )
-def test_transfer_that_may_not_have_been_sent_is_no_discrepancy_if_the_bank_lacks_it(state: str) -> None:
+def test_possibly_unsent_transfer_is_no_discrepancy_if_the_bank_lacks_it(state: str) -> None:
     assert list(compare_transfers([known(state)], [])) == []
 
 

@@ -78,7 +78,7 @@ def test_inbound_queue_has_one_actor_regardless_of_message_type(broker):
     assert {queue: actor_for(broker, queue, "hold_funds") for queue in EVENT_ACTORS} == EVENT_ACTORS
 
 
-def test_every_command_on_its_queue_is_dispatched_to_the_actor_of_the_same_name(broker):
+def test_every_command_on_its_queue_reaches_the_actor_of_the_same_name(broker):
     chosen = {name: actor_for(broker, COMMAND_QUEUES.get(name, "payout.bank"), name) for name in COMMANDS}
     assert chosen == {name: name for name in COMMANDS}
 

@@ -262,7 +262,7 @@ def test_a_long_response_is_not_read_to_its_end(network):
 
 
 @pytest.mark.parametrize(("length", "status"), [(20_000, "HTTP 204"), (200_000, "no valid response")])
-def test_response_header_of_20_kb_is_accepted_and_one_of_200_kb_is_invalid(length, status):
+def test_response_header_is_accepted_at_20_kb_and_invalid_at_200_kb(length, status):
     with raw_endpoint(answering(b"HTTP/1.1 204 OK\r\nx: " + b"x" * length + b"\r\n\r\n")) as url:
         assert post(url) == status
 

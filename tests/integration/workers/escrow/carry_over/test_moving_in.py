@@ -143,7 +143,7 @@ def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
     assert shop.balances() == {"available": 10_000, "bank_cash": -10_000}
 
 
-def test_carry_over_refuses_a_bank_credit_with_the_wrong_amount_or_another_possible_owner(shop):
+def test_bank_credit_with_wrong_amount_or_another_possible_owner_is_refused(shop):
     other = HandlerShop(shop.harness, prefix="THEIRS")
     unpaid = shop.order(bank_reference="INV-4711")
     paid = shop.order()
@@ -278,7 +278,7 @@ def run_within(shop, connection, command):
     return command.run(session, within=connection)
 
 
-def test_carry_over_repeated_after_a_rollback_gets_the_same_event_and_posting_ids(shop):
+def test_carry_over_repeated_after_rollback_gets_same_event_and_posting_ids(shop):
     command = shop.carrying(shop.entry(300), ann="1", bob="2")
     ids = f"""
         SELECT event_id, data ->> 'credit_id' FROM events WHERE shop_id = '{shop.id}'

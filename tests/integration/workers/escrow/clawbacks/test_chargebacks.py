@@ -72,7 +72,7 @@ def test_new_bank_credit_funds_a_charged_back_order_again(harness: Harness) -> N
     assert types(released_now(harness, shop, order)) == ["hold.released"]
 
 
-def test_due_hold_of_a_charged_back_order_is_released_when_a_new_credit_arrives(harness: Harness) -> None:
+def test_new_credit_releases_the_due_hold_of_a_charged_back_order(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     charged_back(harness, order)
@@ -285,7 +285,7 @@ def test_refund_requested_after_a_chargeback_waits_for_the_new_credit(harness: H
 
 
 @pytest.mark.parametrize("state", ["released", "refunded"])
-def test_release_timer_after_a_chargeback_does_not_change_a_released_or_refunded_hold(
+def test_release_timer_after_chargeback_leaves_a_released_or_refunded_hold_unchanged(
     harness: Harness, state: str
 ) -> None:
     shop = harness.a_shop()

@@ -89,9 +89,7 @@ def seller_and_fees(shop, order):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("most", [1, pytest.param(60, marks=pytest.mark.release)])
 @pytest.mark.parametrize("by_card", [False, True])
-def test_final_balances_do_not_depend_on_the_sequence_of_clawbacks_refunds_and_chargebacks(
-    harness, by_card, most
-):
+def test_clawbacks_refunds_and_chargebacks_give_same_final_balances_in_any_sequence(harness, by_card, most):
     shop = new_shop(harness, by_card=by_card)
     chance = random.Random(1)  # noqa: S311
     runs = []

@@ -89,7 +89,7 @@ def test_debit_arriving_before_its_credit_cancels_that_credit(harness: Harness) 
 
 
 @pytest.mark.parametrize("comes_again", [True, False])
-def test_audit_flags_a_release_after_a_chargeback_only_if_no_new_credit_followed(
+def test_audit_flags_release_after_chargeback_only_if_no_new_credit_followed(
     harness: Harness, *, comes_again: bool
 ) -> None:
     """

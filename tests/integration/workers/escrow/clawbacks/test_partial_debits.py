@@ -146,7 +146,7 @@ def test_fully_reversed_order_needs_a_new_credit_of_the_whole_amount(harness: Ha
     assert balance(harness.engine, shop, "a")["available"] == 6_000
 
 
-def test_partial_debit_reduces_an_unsent_refund_but_is_the_shops_loss_after_the_refund(
+def test_debit_reduces_an_unsent_refund_but_afterwards_is_the_shops_loss(
     make_harness: Any,
 ) -> None:
     """
@@ -177,7 +177,7 @@ def test_partial_debit_reduces_an_unsent_refund_but_is_the_shops_loss_after_the_
     assert [tuple(row) for row in refund] == [("failed", 4_000)]
 
 
-def test_clawback_is_not_reversed_while_the_order_is_underfunded_with_a_pending_refund(
+def test_clawback_is_not_reversed_while_order_is_underfunded_with_pending_refund(
     make_harness: Any,
 ) -> None:
     """
@@ -253,7 +253,7 @@ def test_ambiguous_debit_blocks_the_order_until_its_credit_is_identified(harness
     assert only_event(emitted, "hold.released").data["amount"] == 5_900
 
 
-def test_debit_that_operators_ruled_not_a_reversal_is_not_matched_when_reported_again(
+def test_debit_ruled_not_a_reversal_is_not_matched_when_reported_again(
     harness: Harness,
 ) -> None:
     shop = harness.a_shop()

@@ -100,7 +100,7 @@ def new_shop(clock, database_url):
     ("withdrawn", "withdrawn_next_morning", "released_next_morning", "shortfall"),
     [(0, 0, 0, 0), (5_000, 0, 0, 5_000), (0, 18_000, 0, 18_000), (15_000, 0, 30_000, 15_000)],
 )
-def test_safeguarding_shortfall_is_the_part_of_a_reversal_that_the_seller_has_withdrawn(  # noqa: PLR0917
+def test_safeguarding_shortfall_is_the_part_of_a_reversal_the_seller_withdrew(  # noqa: PLR0917
     new_shop, is_card, withdrawn, withdrawn_next_morning, released_next_morning, shortfall
 ):
     shop = new_shop()

@@ -383,7 +383,7 @@ def book_clawback(harness: Harness, shop: str, amount: int, *, seller: str = SEL
         )
 
 
-def test_batch_does_not_lock_an_orders_holds_while_waiting_for_its_payment_lock(harness: Harness) -> None:
+def test_batch_does_not_lock_holds_while_awaiting_their_orders_payment_lock(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     batch = (refund_requested(shop, order, {SELLER: 1_000}), order_cancelled(shop, order))

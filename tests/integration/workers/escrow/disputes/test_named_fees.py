@@ -91,9 +91,7 @@ def statement(shop, seller_id):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("most", [4, pytest.param(120, marks=pytest.mark.release)])
 @pytest.mark.parametrize("by_card", [False, True])
-def test_final_balances_do_not_depend_on_the_sequence_of_refunds_chargebacks_and_release(
-    harness, by_card, most
-):
+def test_refunds_chargebacks_and_release_give_same_final_balances_in_any_sequence(harness, by_card, most):
     deposit = 1_000_000 if by_card else 0
     chance = random.Random(1)  # noqa: S311
     shop = new_shop(harness, by_card=by_card, deposit=deposit)
@@ -195,7 +193,7 @@ def test_refund_from_the_commission_is_rejected_until_the_shops_balance_covers_i
     assert_all_agree(shop)
 
 
-def test_refund_is_rejected_if_reallocating_a_provider_refund_would_overdraw_the_shops_balance(harness):
+def test_refund_is_rejected_if_reallocating_provider_refund_would_overdraw_the_shop(harness):
     """
     Seller A pays 20 % commission and seller B none. The provider has refunded 100.00, and the shop
     now assigns 80.00 of it to A. That costs the shop 6.00 more in commission, and the unassigned
@@ -240,7 +238,7 @@ def test_postage_refund_from_the_fee_does_not_debit_the_seller(harness):
     assert_all_agree(shop)
 
 
-def test_won_chargeback_returns_all_its_debits_to_the_seller_and_repays_debt_first(harness):
+def test_won_chargeback_returns_all_its_debits_to_seller_repaying_debt_first(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     seller = order["order_id"]
@@ -343,7 +341,7 @@ def test_operators_can_name_the_fee_for_a_closed_shop(harness):
     assert shop.has(id_) == 90_00
 
 
-def test_shop_repeating_an_imported_refund_with_a_fee_is_not_rejected_or_charged_twice(harness):
+def test_repeating_imported_refund_with_fee_is_not_rejected_or_charged_twice(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     id_ = order["order_id"]

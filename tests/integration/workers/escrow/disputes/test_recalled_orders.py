@@ -113,7 +113,7 @@ def test_credit_after_cancelling_a_recalled_order_does_not_fund_it(harness, shop
     ],
     ids=["paid", "failed", "retried"],
 )
-def test_refund_of_a_recalled_order_is_the_shops_loss_only_if_it_was_paid(harness, shop, retried, loss):
+def test_refund_is_the_shops_loss_only_if_it_was_paid_out(harness, shop, retried, loss):
     refund = refunds(harness, shop, order := held_order(harness, shop))
     charged_back(harness, order)
     if retried:
@@ -125,9 +125,7 @@ def test_refund_of_a_recalled_order_is_the_shops_loss_only_if_it_was_paid(harnes
 
 @pytest.mark.parametrize("bank", [ScriptedBank(submit=[REJECTED])], ids=["rejecting"])
 @pytest.mark.parametrize("steps", list(permutations(["release", "recall", "retry"])), ids="-".join)
-def test_cancelling_a_recalled_order_leaves_nothing_held_or_owed_even_after_a_refund_retry(
-    harness, shop, steps
-):
+def test_cancellation_leaves_nothing_held_or_owed_even_after_a_refund_retry(harness, shop, steps):
     refund = refunds(harness, shop, order := held_order(harness, shop))
     for step in steps:
         if step == "release":
@@ -143,7 +141,7 @@ def test_cancelling_a_recalled_order_leaves_nothing_held_or_owed_even_after_a_re
 
 
 @pytest.mark.parametrize("bank", [ScriptedBank(submit=[PENDING], find=[SETTLED])])
-def test_cancellation_is_refused_during_a_pending_refund_and_repeatable_if_the_refund_bounces(harness, shop):
+def test_cancellation_is_refused_during_pending_refund_and_repeatable_if_refund_bounces(harness, shop):
     refunds(harness, shop, order := held_order(harness, shop))
     charged_back(harness, order)
     assert cancels(harness, shop, order) == "already_resolved"
@@ -180,7 +178,7 @@ def test_fully_released_order_cannot_be_cancelled(harness, shop):
         operators_cancel(harness, shop, order)
 
 
-def test_order_whose_credit_match_was_undone_can_be_cancelled_once_the_credit_is_returned(harness, shop):
+def test_order_with_undone_credit_match_is_cancellable_once_credit_is_returned(harness, shop):
     entry = {
         "bank": "sim",
         "line": entry_of(harness, order := held_order(harness, shop)),

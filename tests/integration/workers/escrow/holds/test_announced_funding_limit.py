@@ -63,7 +63,7 @@ def run_overdue_scan(harness: Harness) -> None:
     harness.run()
 
 
-def test_hold_over_the_unfunded_release_limit_blocks_later_holds_until_it_is_funded(
+def test_hold_over_the_unfunded_release_limit_blocks_later_holds_until_funded(
     harness: Harness, shop: str
 ) -> None:
     first, second, _third = due_orders(harness, shop, 600, 500, 100)
@@ -83,7 +83,7 @@ def test_hold_over_the_unfunded_release_limit_blocks_later_holds_until_it_is_fun
     assert exposed(harness, shop) == 100
 
 
-def test_currency_without_a_limit_allows_no_unfunded_release_if_another_currency_has_one(
+def test_currency_without_limit_allows_no_unfunded_release_if_another_has_one(
     harness: Harness, shop: str
 ) -> None:
     paid, unpaid = (order_data(splits={"s-1": amount}, currency="USD") for amount in (5, 9_000_000))

@@ -154,7 +154,7 @@ def test_cooling_off_does_not_end_early_when_the_database_clock_is_ahead(
     assert withdrawal_answers(harness.emitted)[-2:] == [ACCEPTED, ACCEPTED]
 
 
-def test_overdue_scan_finds_a_hold_whose_timer_was_set_while_the_clock_was_ahead(
+def test_overdue_scan_finds_a_hold_scheduled_while_the_clock_was_ahead(
     harness: Harness, clock: SteppedClock
 ) -> None:
     hold_id = a_hold_that_is_due_in_half_an_hour(harness)
@@ -169,7 +169,7 @@ def test_overdue_scan_finds_a_hold_whose_timer_was_set_while_the_clock_was_ahead
         assert hold_id in find_overdue_holds(connection, grace_seconds=15, limit=10)
 
 
-def test_outbox_rows_written_while_the_clock_was_ahead_become_due_after_its_correction(
+def test_outbox_rows_written_while_clock_was_ahead_become_due_once_corrected(
     harness: Harness, clock: SteppedClock
 ) -> None:
     """

@@ -183,7 +183,7 @@ def test_release_pause_delays_only_that_shops_releases_by_twice_the_pauses_lengt
     assert day.is_released_at(15, later)
 
 
-def test_overdue_scan_skips_a_paused_hold_although_it_fits_the_exposure_limit_again(day, harness):
+def test_overdue_scan_skips_paused_hold_that_fits_the_exposure_limit_again(day, harness):
     order = day.order_due(9, funded=False)
     day.go_to(10)
     hold_id = harness.value(
@@ -220,7 +220,7 @@ def test_pause_after_a_restore_does_not_block_holds_due_in_the_lost_period(day, 
     assert [day.state_at(day.at(12), each_order) for each_order in (paid_out, order)] == ["released", "held"]
 
 
-def test_pause_whose_end_was_lost_in_a_restore_blocks_only_holds_that_come_due_later(day, harness):
+def test_pause_whose_end_a_restore_lost_blocks_only_holds_due_later(day, harness):
     overdue = day.order_due(7)
     paid_out = day.order_due(9)
     later = day.order_due(15)

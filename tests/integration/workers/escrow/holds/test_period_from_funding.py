@@ -157,9 +157,7 @@ def test_a_delivery_before_the_credit_does_not_start_the_period(harness, clock, 
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_hold_funded_after_its_original_due_date_cannot_be_released_before_a_new_period_ends(
-    harness, clock, shop
-):
+def test_hold_funded_after_due_date_is_not_releasable_until_new_period_ends(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     passes(harness, clock, 4 * DAY)
     credit_and_lose_its_commands(harness, order)
@@ -195,7 +193,7 @@ def test_repeated_command_emits_hold_scheduled_once(harness, clock, shop):
     assert only_event(harness.emitted, "hold.scheduled") == scheduled
 
 
-def test_replay_does_not_release_a_newly_funded_hold_on_its_original_due_date(harness, clock, shop):
+def test_replay_does_not_release_newly_funded_hold_on_original_due_date(harness, clock, shop):
     """
     The bank credit arrives after the original due date, and the command that should restart the
     protection period is lost.

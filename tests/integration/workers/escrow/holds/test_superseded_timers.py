@@ -173,9 +173,7 @@ def test_timer_is_rescheduled_after_an_outage(story, harness):
 
 
 @pytest.mark.parametrize(("resumed", "released"), [(73, 96), (90, 110), (100, 124)])
-def test_hold_whose_timers_fire_during_a_pause_is_released_when_the_pauses_delay_ends(
-    story, harness, resumed, released
-):
+def test_hold_due_during_pause_is_released_when_the_pauses_delay_ends(story, harness, resumed, released):
     story.fund_at(DAY)
     story.go_to(70 * HOUR)
     execute(harness, PauseReleases(shop=story.shop, why="a test"))
@@ -184,7 +182,7 @@ def test_hold_whose_timers_fire_during_a_pause_is_released_when_the_pauses_delay
     story.assert_released_at(released * HOUR)
 
 
-def test_hold_that_comes_due_during_a_replay_is_released_after_the_replay_ends(story, harness):
+def test_hold_coming_due_during_a_replay_is_released_after_the_replay(story, harness):
     story.fund_at(DAY)
     harness.execute(
         "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (:now, :now, 'ada', 'restore')",
@@ -215,9 +213,7 @@ def test_timers_are_renewed_for_a_period_beyond_the_longest_delay(harness, clock
 
 
 @pytest.mark.parametrize(("set_back", "ahead"), [(1, 0), (30, -30), (HOUR, HOUR)])
-def test_hold_is_released_when_due_by_the_database_clock_even_if_its_timer_fires_early(
-    story, harness, set_back, ahead
-):
+def test_hold_is_released_when_due_by_database_clock_despite_early_timer(story, harness, set_back, ahead):
     story.fund_at(DAY)
     story.go_to(3 * DAY)
     story.clock.step(-set_back)

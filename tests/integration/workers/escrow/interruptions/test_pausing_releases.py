@@ -53,7 +53,7 @@ def test_status_and_doctor_show_the_total_delay_from_repeated_relay_restarts(cli
         harness.execute("DELETE FROM outages")
 
 
-def test_doctor_warns_and_names_the_check_url_setting_while_relays_cannot_reach_the_api(cli, harness):
+def test_doctor_names_the_check_url_setting_while_relays_cannot_reach_api(cli, harness):
     with harness.engine.begin() as connection:
         record_check(
             connection, started_at=read_now(connection) - timedelta(seconds=10), problem="status 502"
@@ -68,7 +68,7 @@ def test_doctor_warns_and_names_the_check_url_setting_while_relays_cannot_reach_
         harness.execute("DELETE FROM api_check")
 
 
-def test_doctor_reports_that_releases_are_waiting_when_the_last_api_check_is_stale(cli, harness):
+def test_doctor_reports_waiting_releases_when_the_last_api_check_is_stale(cli, harness):
     harness.execute(
         "INSERT INTO api_check VALUES (true, now() - interval '1 hour', now() - interval '1 hour')"
     )

@@ -63,7 +63,7 @@ def test_repeated_message_gets_the_first_answer_with_the_same_event_id(harness: 
     assert payments_of(harness, shop) == 1
 
 
-def test_order_resent_under_a_new_event_id_gets_the_original_answer_plus_a_copy(harness: Harness) -> None:
+def test_order_resent_under_new_event_id_gets_original_answer_plus_copy(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     [first] = harness.send_orders(order_paid(shop, order))
@@ -76,7 +76,7 @@ def test_order_resent_under_a_new_event_id_gets_the_original_answer_plus_a_copy(
     assert payments_of(harness, shop) == 1
 
 
-def test_overdue_scan_answers_a_duplicate_order_that_arrived_before_the_original_was_answered(
+def test_overdue_scan_answers_duplicate_order_received_before_the_original_was_answered(
     harness: Harness,
 ) -> None:
     shop = harness.a_shop()
@@ -160,7 +160,7 @@ def test_a_conflict_names_the_first_field_that_differs(harness, change):
     assert emitted.data["detail"].endswith(f"already received with different {next(iter(change))}")
 
 
-def test_event_id_used_with_the_sellers_key_can_still_be_used_for_an_order(harness: Harness) -> None:
+def test_event_id_used_with_sellers_key_remains_usable_for_an_order(harness: Harness) -> None:
     """
     Event ids are unique per key scope. Otherwise whoever holds the key for seller requests could
     block orders by using their event ids first.
@@ -180,7 +180,7 @@ def test_event_id_used_with_the_sellers_key_can_still_be_used_for_an_order(harne
     )
 
 
-def test_seller_event_stored_by_an_older_version_is_still_recognized_as_a_duplicate(harness: Harness) -> None:
+def test_seller_event_stored_by_older_version_is_still_recognized_as_duplicate(harness: Harness) -> None:
     """
     Older versions stored an event's source without the key scope. An enrolment stored in that form
     must not be processed again when someone resends it.

@@ -109,7 +109,7 @@ def orders_of(facts, chance):
 
 
 @pytest.mark.timeout(600)
-def test_sellers_final_balances_do_not_depend_on_the_order_of_losses_and_assignments(new_shop):
+def test_losses_and_assignments_give_sellers_same_final_balances_in_any_sequence(new_shop):
     shop = new_shop(fee_bps=1_000, refund_days=30)
     deposit = 10_000_000
     chance = random.Random(1)  # noqa: S311
@@ -175,7 +175,7 @@ def answers(emitted_):
 ACCEPTED = [("loss.accepted", None)]
 
 
-def test_loss_assigned_before_its_chargeback_becomes_the_sellers_debt_without_a_shop_deposit(shop):
+def test_loss_assigned_before_its_chargeback_becomes_sellers_debt_without_shop_deposit(shop):
     order = cart(shop, withdrawn=["s-1"])
     assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
     shop.settle(line("chargeback", order, -6_000))
@@ -229,7 +229,7 @@ def test_reassignment_that_adds_no_debt_needs_no_cover(shop, withdrawn, result):
     assert shop.surplus() >= before
 
 
-def test_loss_exceeding_its_sellers_money_needs_a_deposit_until_the_chargeback_is_reversed(shop):
+def test_loss_exceeding_sellers_money_needs_a_deposit_until_chargeback_is_reversed(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     request(shop, order, 6_000)
     shop.settle(line("refund", order, -6_000), line("chargeback", order, -3_000))
@@ -314,7 +314,7 @@ def test_operators_can_assign_and_withdraw_a_loss_for_the_shop(shop):
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_chargeback_reversed_after_a_refund_resolution_is_a_task_until_the_refund_is_cancelled(shop):
+def test_chargeback_reversed_after_refund_resolution_is_a_task_until_refund_cancellation(shop):
     order = paid(shop)
     dispute_id = fresh("d")
 

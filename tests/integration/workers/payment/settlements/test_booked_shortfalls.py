@@ -40,7 +40,7 @@ def withdraw(shop, minor):
 
 
 @pytest.mark.parametrize(("currency", "by_operators"), [("EUR", False), ("USD", True)])
-def test_clawback_from_one_seller_does_not_reduce_the_amount_safeguarded_for_another_seller(
+def test_clawback_from_one_seller_does_not_reduce_amount_safeguarded_for_another(
     harness, currency, by_operators
 ):
     shop = a_shop(harness, currency)
@@ -81,7 +81,7 @@ def test_reported_amount_to_pay_in_exactly_ends_the_shortfall(harness):
     assert to_pay_in(shop) == shop.surplus() == 0
 
 
-def test_releasing_an_unfunded_order_causes_a_shortfall_that_the_opening_balance_partly_covers(harness):
+def test_releasing_unfunded_order_causes_a_shortfall_partly_covered_by_opening_balance(harness):
     shop = a_shop(harness, "CHF", opening=2_000, funding="announced")
     order = order_data(splits={"s-1": 10_000}, currency="CHF")
     harness.send_orders(order_paid(shop.id, order))

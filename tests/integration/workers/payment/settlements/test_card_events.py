@@ -42,7 +42,7 @@ def event_of(shop, order, kind, *values):
 
 
 @pytest.mark.release
-def test_only_the_disputed_items_seller_bears_the_loss_whenever_the_providers_entries_arrive(new_shop):
+def test_only_disputed_items_seller_bears_the_loss_whenever_provider_entries_arrive(new_shop):
     shop = new_shop(fee_bps=1_000)
     runs = []
     for story, (events, lines, _) in STORIES.items():

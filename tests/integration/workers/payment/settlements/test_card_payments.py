@@ -106,7 +106,7 @@ def test_order_is_funded_whichever_of_order_report_and_credit_arrives_first(shop
     assert shop.balances() == {"bank_cash": -30_400, "held": 30_000, "fees": 400}
 
 
-def test_order_released_before_its_settlement_causes_a_shortfall_of_only_the_provider_fee(new_shop):
+def test_release_before_settlement_causes_a_shortfall_of_only_the_provider_fee(new_shop):
     shop = new_shop(funding="announced")
     orders = [shop.order() for _ in range(3)]
     shop.release(*orders)
@@ -144,7 +144,7 @@ def test_corrected_report_replaces_an_earlier_one_only_until_booked(shop):
     assert states(shop) == ["booked", "replaced", "replaced"]
 
 
-def test_credit_is_matched_by_the_providers_payer_account_unless_two_settlements_fit_it(new_shop):
+def test_credit_is_matched_by_providers_payer_account_unless_two_settlements_fit(new_shop):
     shop = new_shop(payer=PAYER)
     other = new_shop(payer=PAYER, currency=shop.currency)
     alone = shop.order(500)
@@ -340,7 +340,7 @@ def test_a_refund_from_the_providers_dashboard_is_a_partial_reversal(shop):
     assert shop.surplus() == 0
 
 
-def test_refund_entry_in_a_report_waits_for_the_shops_earlier_queued_refund_request(shop):
+def test_reported_refund_entry_waits_for_the_shops_earlier_queued_refund_request(shop):
     order = shop.order()
     harness = shop.harness
     shop.settle(line("payment", order))
@@ -406,7 +406,7 @@ def test_chargeback_is_booked_before_its_fee_and_undone_by_its_reversal(shop):
 
 
 @pytest.mark.parametrize("kind", ["chargeback", "refund"])
-def test_fee_on_a_refund_or_chargeback_entry_does_not_block_the_orders_funding(harness, kind):
+def test_fee_on_refund_or_chargeback_entry_does_not_block_order_funding(harness, kind):
     shop = CardShop(harness)
     shop.deposit(100)
     order = shop.order(62)
@@ -416,7 +416,7 @@ def test_fee_on_a_refund_or_chargeback_entry_does_not_block_the_orders_funding(h
     assert states(shop) == ["booked"]
 
 
-def test_released_provider_reserve_is_booked_and_its_fee_charged_to_the_platform_balance(harness):
+def test_released_reserve_is_booked_and_its_fee_charged_to_platform_balance(harness):
     shop = CardShop(harness)
     shop.deposit(100)
     shop.settle(line("reserve", gross=-30))
@@ -483,7 +483,7 @@ def test_reversed_settlement_with_a_refund_keeps_safeguarding_balanced(shop):
     assert shop.surplus() == 0
 
 
-def test_unmatched_payment_assigned_to_the_shop_is_credited_net_of_the_provider_fee(shop):
+def test_unmatched_payment_assigned_to_shop_is_credited_net_of_provider_fee(shop):
     stray = line("payment", gross=10_000, fee=200, reference="unknown")
     settlement_id = shop.report(stray)
     shop.entry(9_800, settlement_id)
@@ -572,7 +572,7 @@ def test_a_debit_that_may_reverse_a_settlements_credit_blocks_its_orders(shop):
     assert shop.surplus() == 0
 
 
-def test_safeguarding_counts_a_settlement_on_the_banks_date_and_not_the_processing_date(shop):
+def test_safeguarding_counts_a_settlement_on_the_banks_date_not_processing_date(shop):
     def requirement(day):
         with shop.harness.engine.connect() as connection:
             return read_requirement(connection, shop.currency, day).minor
@@ -586,7 +586,7 @@ def test_safeguarding_counts_a_settlement_on_the_banks_date_and_not_the_processi
     assert [requirement(day) for day in (yesterday(), today(), tomorrow)] == [9_800, 10_800, 11_290]
 
 
-def test_booking_a_settlement_takes_as_many_sql_statements_for_300_entries_as_for_3(shop):
+def test_booking_300_entries_takes_as_many_sql_statements_as_booking_3(shop):
     def statements(count):
         orders = [shop.order_data(100) for _ in range(count)]
         shop.harness.send_orders(*(order_paid(shop.id, order) for order in orders))
@@ -605,9 +605,7 @@ def test_booking_a_settlement_takes_as_many_sql_statements_for_300_entries_as_fo
     assert statements(300) == statements(3)
 
 
-def test_bank_events_role_has_the_grants_to_book_and_reverse_a_mixed_settlement(
-    harness, database_url, new_shop
-):
+def test_bank_events_database_role_can_book_and_reverse_a_mixed_settlement(harness, database_url, new_shop):
     shop = new_shop()
     shop.deposit(1_000)
     refunded = shop.order()
@@ -699,7 +697,7 @@ def test_audit_passes_after_the_modules_other_tests(harness):
         assert prove_inbox(connection, newest=None).broken == ()
 
 
-def test_order_arriving_after_its_settlement_is_funded_only_if_the_shop_covers_its_fee(new_shop):
+def test_order_arriving_after_settlement_is_funded_only_if_shop_covers_fee(new_shop):
     shop = new_shop(funding="announced")
     shop.deposit(1_000)
     late = [shop.order_data() for _ in range(3)]

@@ -59,7 +59,7 @@ def test_chargeback_booked_before_the_hold_exists_reduces_the_hold(shop, chargeb
 
 
 @pytest.mark.parametrize("kind", ["refund", "chargeback"])
-def test_refund_requests_for_a_fully_deducted_order_emit_only_one_more_order_funded_event(shop, kind):
+def test_refund_requests_for_fully_deducted_order_emit_only_one_more_funded_event(shop, kind):
     order = paid(shop)
     shop.settle(line(kind, order, -10_000))
     for minor in (800, 9_200):
@@ -73,7 +73,7 @@ def test_refund_requests_for_a_fully_deducted_order_emit_only_one_more_order_fun
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_refund_entries_settle_the_oldest_refund_first_and_reversals_reopen_the_newest_first(shop):
+def test_entries_settle_oldest_refund_first_and_reversals_reopen_newest_first(shop):
     order = paid(shop)
     first = request(shop, order, 3_000)
     second = request(shop, order, 2_000)
@@ -139,7 +139,7 @@ def test_two_dispute_refunds_in_one_batch_are_offset_against_the_chargeback(shop
     assert of(shop, "s-2") == {"available": 1_500}
 
 
-def test_after_the_refund_window_only_a_loss_assignment_moves_a_deduction_between_sellers(shop):
+def test_after_refund_window_only_loss_assignment_moves_a_deduction_between_sellers(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.release(order)
     shop.settle(line("refund", order, -3_000))
@@ -217,7 +217,7 @@ def test_fully_charged_back_order_shows_as_refunded_until_the_chargeback_is_reve
     assert shop.surplus() == 0
 
 
-def test_deductions_exceeding_the_order_are_booked_only_once_the_platform_balance_covers_them(shop):
+def test_deductions_exceeding_order_are_booked_only_once_platform_balance_covers_them(shop):
     order = paid(shop)
     other = shop.order(20_000)
     request(shop, order, 3_000)
@@ -362,7 +362,7 @@ _PAIRED = {
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("case", _PAIRED)
-def test_order_deducted_twice_by_an_older_version_is_listed_and_can_be_corrected(shop, case):
+def test_order_deducted_twice_by_an_older_version_is_listed_and_correctable(shop, case):
     steps, had, twice, right = _PAIRED[case]
     with unfinalized(shop.harness.engine, "0077"):
         order = paid(shop)
@@ -413,7 +413,7 @@ def test_overcharge_goes_to_the_shop_if_it_has_already_compensated_the_seller(ne
     assert overcharges(shop) == []
 
 
-def test_report_entries_left_unbooked_before_an_upgrade_are_booked_once_it_is_finalized(shop):
+def test_report_entries_left_unbooked_before_upgrade_are_booked_on_its_finalization(shop):
     with unfinalized(shop.harness.engine, "0077"):
         lost = paid(shop)
         captured = shop.order(splits={"s-2": 10_000})

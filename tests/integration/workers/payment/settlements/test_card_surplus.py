@@ -94,7 +94,7 @@ def test_an_exact_payment_has_no_surplus_and_no_event(shop):
     assert surplus_events(shop) == []
 
 
-def test_refund_entry_reduces_the_surplus_first_and_leaves_the_requested_refund_partly_open(shop):
+def test_refund_entry_reduces_surplus_first_and_leaves_requested_refund_partly_open(shop):
     order = shop.order(4_000)
     shop.settle(line("payment", order, 4_350))
     request(shop, order, 1_000)

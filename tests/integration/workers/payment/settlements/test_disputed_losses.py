@@ -208,7 +208,7 @@ def test_won_dispute_charges_its_seller_only_the_chargeback_awaiting_reversal(ca
     assert cart.kept() == (4_200, 2_800)
 
 
-def test_won_disputes_seller_bears_a_chargeback_reported_before_the_win_but_debited_after_it(cart):
+def test_seller_bears_chargeback_reported_before_but_debited_after_winning_the_dispute(cart):
     cart.open("a")
     settlement_id = cart.shop.report(line("chargeback", cart.order, -6_000))
     cart.resolve()
@@ -224,7 +224,7 @@ def test_closing_one_sellers_dispute_leaves_the_chargeback_with_the_other_disput
     assert cart.kept() == (6_000, 0)
 
 
-def test_chargeback_uses_up_the_disputed_sellers_holds_and_leaves_the_other_seller_untouched(harness):
+def test_chargeback_uses_up_disputed_sellers_holds_and_spares_the_other_seller(harness):
     cart = Cart(harness, SPLITS | {"c": 5_000})
     cart.refund(3_000)
     cart.open("b", "a")
@@ -233,9 +233,7 @@ def test_chargeback_uses_up_the_disputed_sellers_holds_and_leaves_the_other_sell
 
 
 @pytest.mark.parametrize(("refunded", "lost"), [(3_000, 6_000), (6_000, 3_000)])
-def test_dispute_loss_beyond_the_sellers_hold_falls_on_another_seller_until_the_shop_deposits(
-    cart, refunded, lost
-):
+def test_loss_beyond_sellers_hold_falls_on_another_seller_until_shop_deposits(cart, refunded, lost):
     cart.refund(refunded)
     cart.open()
     cart.report(chargeback=lost)
@@ -256,9 +254,7 @@ def test_dispute_resolution_charging_an_undisputed_released_seller_is_rejected(c
 
 
 @pytest.mark.parametrize("is_replayed", [False, True])
-def test_dispute_from_before_the_upgrade_charges_other_sellers_too_until_its_loss_is_assigned(
-    cart, is_replayed
-):
+def test_dispute_predating_upgrade_also_charges_other_sellers_until_loss_is_assigned(cart, is_replayed):
     harness = cart.harness
     cart.shop.deposit(10_000)
     cart.refund(3_000)

@@ -64,7 +64,7 @@ def lose_a_withdrawn_sale(shop):
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("is_netted", [False, True], ids=["debited", "netted"])
 @pytest.mark.parametrize("is_due_first", [False, True], ids=["paid first", "due first"])
-def test_orders_pay_their_provider_fees_from_commission_although_the_shop_has_a_shortfall(
+def test_orders_pay_their_provider_fees_from_commission_despite_the_shops_shortfall(
     shop, is_netted, is_due_first
 ):
     chargeback = lose_a_withdrawn_sale(shop)
@@ -144,7 +144,7 @@ def test_released_holds_commission_pays_the_fee_while_the_other_stays_frozen(sho
 
 
 @pytest.mark.parametrize(("kept", "seller_gets"), [([], 4_500), ([-3_000], None)], ids=["paid", "short"])
-def test_replay_waits_for_a_due_hold_only_until_its_release_succeeds_or_is_blocked(shop, kept, seller_gets):
+def test_replay_awaits_due_hold_only_until_release_succeeds_or_is_blocked(shop, kept, seller_gets):
     harness = shop.harness
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in kept))

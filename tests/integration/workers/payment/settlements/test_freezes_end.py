@@ -216,7 +216,7 @@ DOUBTS = {
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(("doubt", "end", "meanwhile", "paid"), DOUBTS.values(), ids=DOUBTS)
-def test_hold_stays_frozen_while_it_is_unclear_whether_its_chargeback_has_been_booked(
+def test_hold_stays_frozen_while_it_is_unclear_whether_chargeback_was_booked(
     new_cart, doubt, end, meanwhile, paid
 ):
     cart = new_cart()
@@ -228,7 +228,7 @@ def test_hold_stays_frozen_while_it_is_unclear_whether_its_chargeback_has_been_b
     assert cart.freezes == []
 
 
-def test_loss_assignment_corrects_a_chargeback_charged_to_the_wrong_seller_before_its_notice(new_cart):
+def test_loss_assignment_corrects_chargeback_charged_to_wrong_seller_before_dispute_notice(new_cart):
     """
     This is a documented limitation. The dispute notice arrives only after the chargeback is booked
     and a separate complaint is rejected, so seller A is charged instead of seller B.
@@ -241,7 +241,7 @@ def test_loss_assignment_corrects_a_chargeback_charged_to_the_wrong_seller_befor
     assert cart.release() == [5_400, 0]
 
 
-def test_loss_assignment_corrects_a_refund_charged_to_the_wrong_seller_after_a_chargeback(new_cart):
+def test_loss_assignment_corrects_refund_charged_to_the_wrong_seller_after_chargeback(new_cart):
     """
     Seller A's requested refund is charged back instead of paid, so seller B's later refund is
     charged to A. The manual describes this limitation and its remedy.
@@ -280,7 +280,7 @@ def test_changelog_query_finds_a_chargeback_misattributed_to_a_complaint(new_car
     assert listed() == []
 
 
-def test_resending_a_dispute_notice_ends_a_freeze_left_by_version_0_10_1(new_cart):
+def test_resent_dispute_notice_ends_freeze_left_by_version_0_10_1(new_cart):
     """
     Version 0.10.1 could leave a hold frozen after a partly reversed chargeback. The changelog tells
     shops to send the notice again.

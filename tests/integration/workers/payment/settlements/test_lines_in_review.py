@@ -40,7 +40,7 @@ def earlier_refund(amount, fee=0):
     return line("refund", gross=-amount, fee=fee, reference="sold-before")
 
 
-def test_deduction_in_manual_review_blocks_no_funding_if_the_platform_balance_covers_it(shop):
+def test_deduction_in_review_blocks_no_funding_if_platform_balance_covers_it(shop):
     orders = [shop.order(200) for _ in range(5)]
     stray = earlier_refund(700, fee=50)
     resolve = settle(shop, stray, *(line("payment", order, fee=10) for order in orders))
@@ -65,7 +65,7 @@ def test_assigning_a_deduction_to_its_order_frees_the_platform_balance(shop):
 
 
 @pytest.mark.parametrize("deducted", [950, 951, 1_250, 1_251, 2_300])
-def test_unidentified_deduction_limits_funding_to_the_orders_that_the_shops_cash_still_covers(shop, deducted):
+def test_unidentified_deduction_limits_funding_to_orders_the_shops_cash_still_covers(shop, deducted):
     CardShop(shop.harness, currency=shop.currency).deposit(50_000)
     orders = [shop.order(300) for _ in range(5)]
     settle(shop, earlier_refund(deducted), *(line("payment", order, fee=10) for order in orders))
@@ -74,7 +74,7 @@ def test_unidentified_deduction_limits_funding_to_the_orders_that_the_shops_cash
     assert shop.surplus() == 0
 
 
-def test_order_arriving_after_its_settlement_is_funded_despite_a_covered_deduction_in_review(shop):
+def test_order_arriving_after_settlement_is_funded_despite_covered_deduction_in_review(shop):
     late = shop.order_data()
     settle(shop, earlier_refund(700), line("payment", late))
     assert shop.balances()["suspense"] == 10_000
@@ -185,7 +185,7 @@ def test_part_payments_with_wrong_references_are_assigned_one_by_one(shop):
     assert shop.surplus() == 0
 
 
-def test_report_entry_of_kind_other_can_be_assigned_to_an_order_as_any_kind(shop):
+def test_entry_of_kind_other_is_assignable_to_order_as_any_kind(shop):
     order = shop.order()
     amounts = {"payment": 10_000, "chargeback": 700, "chargeback_reversal": 700, "refund": 300}
     amounts |= {"refund_reversal": 300, "capture_reversal": 10_000}
@@ -237,7 +237,7 @@ def test_failed_payout_returned_in_the_next_report_funds_its_orders(shop):
         assert connection.scalars(text(query)).all() == [f"settlement {shop.provider}/{failed}"]
 
 
-def test_providers_instant_payout_booked_as_a_deposit_offsets_its_deduction_in_the_report(new_shop):
+def test_instant_payout_booked_as_deposit_offsets_its_deduction_in_providers_report(new_shop):
     payer = "GB33BUKB20201555555555"
     shop = new_shop(payer=payer)
     order = shop.order()

@@ -75,7 +75,7 @@ def booking_assigned_cases_whole():
     return patch("workers.payment.settlements.order_decisions.deduct_assignments", lambda cases, _: cases)
 
 
-def test_hold_of_a_lost_dispute_stays_frozen_until_the_chargeback_entry_is_booked(shop, order):
+def test_hold_of_a_lost_dispute_stays_frozen_until_its_chargeback_is_booked(shop, order):
     shop.notify(order, "x", "dispute open", 2_000, shares={"a": 2_000})
     assert (answer(shop)["order_id"], answer(shop).get("warning")) == (order["order_id"], None)
     shop.release(order)
@@ -96,7 +96,7 @@ def test_hold_of_a_lost_dispute_stays_frozen_until_the_chargeback_entry_is_booke
     ]
 
 
-def test_holds_are_frozen_and_unfrozen_as_later_notices_change_a_disputes_sellers_and_outcome(shop, order):
+def test_freezes_follow_later_notices_that_change_a_disputes_sellers_and_outcome(shop, order):
     seen = []
     for state, shares, minute in [
         ("inquiry open", None, 0),
@@ -123,7 +123,7 @@ def test_holds_are_frozen_and_unfrozen_as_later_notices_change_a_disputes_seller
     assert sorted(changes.values()) == ["opened", "resolved", "resolved", "resolved"]
 
 
-def test_other_sellers_are_not_charged_while_a_disputes_chargeback_or_reversal_is_outstanding(shop, order):
+def test_other_sellers_are_not_charged_while_a_chargeback_or_reversal_is_outstanding(shop, order):
     shop.release(order)
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.notify(order, "r", "refund refunded", 1_000, shares={"b": 1_000})
@@ -157,7 +157,7 @@ def test_the_overdue_scan_ends_a_freeze_whose_command_was_lost(shop, order, monk
 
 
 @pytest.mark.parametrize(("days", "sellers"), [(29, "a"), (31, "")])
-def test_notice_that_precedes_its_order_freezes_it_only_if_it_arrives_within_thirty_days(shop, days, sellers):
+def test_early_notice_freezes_only_an_order_that_arrives_within_thirty_days(shop, days, sellers):
     order = shop.order_data(splits=A | B)
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     assert "order_id" not in answer(shop)
@@ -221,7 +221,7 @@ def test_dispute_notice_freezes_no_hold_until_the_upgrade_is_finalized(shop, ord
     assert frozen(shop) == "ac"
 
 
-def test_notice_does_not_change_a_dispute_that_the_shop_opened_and_later_resolves(shop, order):
+def test_notice_does_not_change_a_dispute_that_the_shop_opened(shop, order):
     send(
         shop, "dispute.opened", dispute_id="x-1", order_id=order["order_id"], reason="card", seller_ids=["a"]
     )
@@ -234,7 +234,7 @@ def test_notice_does_not_change_a_dispute_that_the_shop_opened_and_later_resolve
     assert has(shop) == [2_000, 4_000]
 
 
-def test_freeze_lifted_by_the_shop_is_reimposed_only_by_a_newer_notice_of_that_dispute(shop, order):
+def test_freeze_lifted_by_the_shop_is_reimposed_only_by_a_newer_notice(shop, order):
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     send(shop, "dispute.resolved", dispute_id=emitted(shop, "hold.frozen")[0]["dispute_id"], refunds=[])
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
@@ -270,7 +270,7 @@ def test_loss_assignment_freezes_only_the_assigned_seller_until_the_chargeback_i
     assert has(shop) == [5_400, 0]
 
 
-def test_refund_entry_is_charged_to_its_own_seller_despite_assigned_and_resolved_disputes(shop, order):
+def test_refund_is_charged_to_its_own_seller_despite_assigned_and_resolved_disputes(shop, order):
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
     shop.notify(order, "r", "refund refunded", 1_000, shares={"a": 1_000})
@@ -281,7 +281,7 @@ def test_refund_entry_is_charged_to_its_own_seller_despite_assigned_and_resolved
     assert has(shop) == [3_000, 3_000]
 
 
-def test_assigned_chargeback_falls_on_its_seller_while_a_refund_without_a_notice_is_shared(shop, order):
+def test_refund_without_a_notice_is_shared_but_an_assigned_chargeback_is_not(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute lost", 2_000, shares={"b": 2_000})
@@ -291,7 +291,7 @@ def test_assigned_chargeback_falls_on_its_seller_while_a_refund_without_a_notice
 
 
 @pytest.mark.parametrize(("is_notice_first", "left"), [(True, [3_200, 800]), (False, [4_000, 0])])
-def test_unassigned_part_of_a_dispute_is_shared_only_if_its_notice_preceded_the_assignment(
+def test_disputes_unassigned_part_is_shared_only_if_its_notice_preceded_the_assignment(
     shop, order, is_notice_first, left
 ):
     """
@@ -309,7 +309,7 @@ def test_unassigned_part_of_a_dispute_is_shared_only_if_its_notice_preceded_the_
     assert has(shop) == left
 
 
-def test_naming_the_seller_in_a_refund_notice_corrects_who_is_charged_after_a_resolved_dispute(shop, order):
+def test_refund_notice_naming_the_seller_corrects_the_charge_after_a_resolved_dispute(shop, order):
     """
     The order also has a chargeback for a dispute that the shop resolved itself, so a refund notice
     without shares is charged to the wrong seller. The manual describes this limitation and its
@@ -348,7 +348,7 @@ def test_dispute_in_a_foreign_currency_charges_its_seller_the_assigned_amount(sh
     assert has(shop) == [4_000, 0]
 
 
-def test_dispute_is_still_charged_by_its_notice_after_its_loss_assignment_is_withdrawn(shop, order):
+def test_dispute_is_charged_by_its_notice_after_its_loss_assignment_is_withdrawn(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
@@ -433,7 +433,7 @@ def test_report_entry_of_a_failed_refund_does_not_end_a_disputes_freeze(shop, or
     assert has(shop) == [4_000, 2_000]
 
 
-def test_refund_entry_does_not_unfreeze_a_seller_who_is_not_charged_for_it(shop, order):
+def test_refund_entry_does_not_unfreeze_a_seller_it_does_not_charge(shop, order):
     shop.notify(order, "r1", "refund refunded", 4_000)
     shop.notify(order, "r2", "refund refunded", 4_000, shares=B, minute=1)
     shop.settle(line("refund", order, -4_000))
@@ -454,7 +454,7 @@ def test_refund_notice_freezes_the_holds_when_the_matching_refund_request_is_can
     assert has(shop) == [6_000, 4_000]
 
 
-def test_notice_with_shares_for_an_already_requested_refund_gets_a_warning_naming_the_remedy(shop, order):
+def test_notice_with_shares_for_an_already_requested_refund_gets_a_warning(shop, order):
     request(shop, order, {"b": 2_000})
     shop.notify(order, "own", "refund refunded", 2_000, shares={"b": 2_000})
     assert "send `loss.withdrawn`" in answer(shop)["warning"]
@@ -466,7 +466,7 @@ def test_notice_with_shares_for_an_already_requested_refund_gets_a_warning_namin
     assert has(shop) == [4_000, 2_000]
 
 
-def test_outdated_notice_gets_a_warning_that_a_later_notice_has_replaced_its_shares(shop, order):
+def test_outdated_notice_gets_a_warning_that_its_shares_were_replaced(shop, order):
     shop.notify(order, "x", "dispute lost", 5_000, shares={"a": 4_000, "b": 1_000}, minute=1)
     shop.notify(order, "x", "dispute open", 2_500, shares={"a": 2_000, "b": 500})
     assert "warning" not in answer(shop)
@@ -492,7 +492,7 @@ def test_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, ord
     assert of(shop, "b") == {"available": 3_600}
 
 
-def test_refund_entry_is_charged_to_its_own_seller_when_anothers_refund_was_charged_back(shop, order):
+def test_refund_is_charged_to_its_seller_when_anothers_refund_was_charged_back(shop, order):
     request(shop, order, {"a": 2_000})
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.notify(order, "r", "refund refunded", 4_000, shares=B)

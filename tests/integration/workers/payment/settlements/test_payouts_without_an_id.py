@@ -70,7 +70,7 @@ def test_statement_text_does_not_match_an_ambiguous_credit(new_shop, doubt):
     assert shop.credited(order) == [0]
 
 
-def test_statement_text_shared_by_two_shops_matches_the_shop_whose_account_was_credited(new_shop):
+def test_statement_text_shared_by_two_shops_matches_the_shop_that_was_credited(new_shop):
     shop = new_shop(account=(account := fresh("account")))
     other = new_shop(currency=shop.currency)
     text = register(other, register(shop))
@@ -81,7 +81,7 @@ def test_statement_text_shared_by_two_shops_matches_the_shop_whose_account_was_c
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", sorted({"".join(sequence) for sequence in permutations("rrcc")}))
-def test_two_equal_provider_payouts_are_matched_once_both_reports_and_both_credits_arrive(new_shop, steps):
+def test_two_equal_provider_payouts_are_matched_once_both_reports_and_credits_arrive(new_shop, steps):
     shop = new_shop()
     orders = []
     text = register(shop)
@@ -165,7 +165,7 @@ def test_repeated_provider_payout_credited_before_its_report_costs_the_shop_noth
     assert (before["bank_cash"], listed(shop, "state")[0]) == (deducted - deposit - 9_800, "booked")
 
 
-def test_failed_provider_payout_is_offset_by_its_repeat_once_and_takes_no_later_credit(shop):
+def test_failed_provider_payout_is_offset_by_its_repeat_only_once(shop):
     other = shop.order(500)
     _, pay = repeat_after_its_credit(shop, line("payment", other), line("fee", gross=-500))
     with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="--finalize"):

@@ -98,7 +98,7 @@ def test_payment_and_full_refund_reported_before_their_order_leave_its_hold_empt
     assert shop.surplus() == 0
 
 
-def test_refund_without_an_order_is_charged_to_the_shop_while_its_payments_credit_is_reversed(shop):
+def test_shop_bears_an_orderless_refund_while_its_payments_credit_is_reversed(shop):
     second = shop.order_data(700)
     settlement_id = "po_twice"
     shop.report(line("payment", second), settlement_id=settlement_id)

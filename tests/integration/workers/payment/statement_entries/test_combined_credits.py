@@ -50,7 +50,7 @@ def test_several_credits_confirm_one_order_once(order_with: OrderWith) -> None:
     assert {(data["amount"], data.get("credited")) for data in of_order} == {(10_000, None)}
 
 
-def test_credits_that_total_more_or_less_than_the_order_are_combined_unless_one_is_unneeded(
+def test_credits_with_an_inexact_total_are_combined_unless_one_is_unneeded(
     order_with: OrderWith,
 ) -> None:
     order = order_with()
@@ -83,7 +83,7 @@ def test_refund_returns_the_newest_credits_first_up_to_their_amounts(
     assert types(emitted).count("refund.settled") == 2
 
 
-def test_refund_fails_if_one_of_its_transfers_fails_and_the_retry_sends_only_one_transfer(
+def test_refund_with_one_failed_transfer_fails_and_is_retried_as_one_transfer(
     order_with: OrderWith,
 ) -> None:
     order = order_with(SETTLED, REJECTED, PENDING, SETTLED, find=SETTLED)

@@ -50,7 +50,7 @@ def test_order_with_another_shops_reference_is_rejected(harness: Harness) -> Non
     assert funded(harness, a, order)
 
 
-def test_credit_with_a_shops_prefix_stays_in_suspense_rather_than_fund_another_shops_order(
+def test_credit_with_one_shops_prefix_does_not_fund_another_shops_order(
     harness: Harness,
 ) -> None:
     prefix = a_prefix()
@@ -174,7 +174,7 @@ def test_orders_without_the_prefix_are_accepted_during_the_grace_period(harness:
     assert funded(harness, shop, order)
 
 
-def test_credit_naming_no_collection_account_does_not_fund_a_shop_that_has_one(harness: Harness) -> None:
+def test_credit_naming_no_collection_account_does_not_fund_a_shop_with_one(harness: Harness) -> None:
     shop = harness.a_shop(account=fresh("ACC"))
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -296,7 +296,7 @@ def stored_details(harness: Harness, line: str) -> Any:
 
 
 @pytest.mark.parametrize("same_event", [True, False], ids=["by the same event", "by another event"])
-def test_credit_resent_with_its_missing_details_is_updated_and_then_funds_its_order(
+def test_credit_resent_with_its_missing_details_funds_its_order(
     harness: Harness,
     same_event: bool,  # noqa: FBT001
 ) -> None:

@@ -288,7 +288,7 @@ def retry_refund(shop):
     ("paid", "paid_again", "sent"),
     [(8_000, 10_000, [2_000]), (8_500, 10_000, [500, 1_500]), (8_000, 9_200, [1_200])],
 )
-def test_refund_offset_against_an_underpayment_is_owed_again_if_the_buyer_later_pays_more(
+def test_refund_offset_against_an_underpayment_is_reinstated_if_the_buyer_pays_more(
     make_harness, shop, *, paid, paid_again, sent
 ):
     bank, order = a_netted_order_charged_back(make_harness, shop, paid)
@@ -305,7 +305,7 @@ def test_refund_offset_against_an_underpayment_is_owed_again_if_the_buyer_later_
     assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == (sent, 100)
 
 
-def test_money_owed_again_for_a_netted_refund_is_not_payable_to_the_shop(make_harness, shop):
+def test_money_for_a_reinstated_refund_is_not_payable_to_the_shop(make_harness, shop):
     """
     A refund was offset against an underpayment, and the buyer later pays in full. The command that
     reinstates the refund is lost, so the overdue scan must repeat it.
@@ -320,9 +320,7 @@ def test_money_owed_again_for_a_netted_refund_is_not_payable_to_the_shop(make_ha
     assert shop.fees == 100
 
 
-def test_escrow_role_has_the_grants_to_reinstate_a_refund_offset_against_an_underpayment(
-    make_harness, shop, database_url
-):
+def test_escrow_role_can_reinstate_a_refund_offset_against_an_underpayment(make_harness, shop, database_url):
     _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
     commands, shop.harness.commands = shop.harness.commands, []
@@ -417,7 +415,7 @@ def test_undoing_a_match_frees_the_whole_credit_including_its_surplus(cli: Holdf
     assert in_suspense(shop, line) == []
 
 
-def test_operators_can_book_the_full_recall_of_a_credit_whose_surplus_was_already_returned(
+def test_full_recall_can_be_booked_after_the_credits_surplus_was_returned(
     cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
 ) -> None:
     """
@@ -451,7 +449,7 @@ def test_operators_can_book_the_full_recall_of_a_credit_whose_surplus_was_alread
     assert in_suspense(shop, line) == [1_000]
 
 
-def test_surplus_return_settling_after_an_unmatch_leaves_the_rest_of_the_credit_in_suspense(
+def test_surplus_return_settling_after_an_unmatch_leaves_the_remainder_in_suspense(
     cli: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     shop: Shop,

@@ -168,7 +168,7 @@ def test_partial_reversals_take_the_unassigned_remainder_first_and_then_each_ord
     books_are_right(books.holdfast)
 
 
-def test_debit_equal_to_part_of_a_split_credit_blocks_the_release_until_operators_assign_it(books):
+def test_debit_equal_to_part_of_a_split_credit_blocks_release_until_assigned(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -183,7 +183,7 @@ def test_debit_equal_to_part_of_a_split_credit_blocks_the_release_until_operator
     assert books.credited(first, second) == [1_800, 1_200]
 
 
-def test_refund_from_a_split_credit_cites_the_whole_credit_but_cannot_exceed_its_order(books):
+def test_refund_cites_the_whole_split_credit_but_cannot_exceed_its_order(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -205,7 +205,7 @@ def test_one_part_of_a_split_credit_can_be_unmatched(books):
     assert books.credited(first, second) == [0, 0]
 
 
-def test_unmatched_part_of_a_split_credit_is_not_automatically_rematched_by_its_reference(books):
+def test_unmatched_part_of_a_split_credit_is_not_automatically_rematched(books):
     first = books.order(3_000)
     second = books.order(3_000)
     credit = books.credit(6_000, bank_reference=first["bank_reference"])

@@ -211,7 +211,7 @@ def test_part_payments_and_a_refund_together_fund_an_order(shop):
     assert shop.events("refund.settled", order)
 
 
-def test_standing_rules_are_off_by_default_and_apply_to_waiting_orders_once_enabled(harness, clock):
+def test_standing_rules_apply_to_waiting_orders_only_once_enabled(harness, clock):
     shop = Shop(harness, clock)
     overpaid = shop.order()
     unpaid = shop.order()
@@ -232,7 +232,7 @@ def test_standing_rules_are_off_by_default_and_apply_to_waiting_orders_once_enab
     assert shop.returned == [500]
 
 
-def test_automatic_returns_beyond_the_daily_limit_wait_for_the_next_day_or_for_operators(shop):
+def test_automatic_returns_over_the_daily_limit_wait_for_tomorrow_or_for_operators(shop):
     order = shop.order()
     for amount in (10_000, 9_000, 9_000, 9_000, 20_001):
         shop.credit(order, amount)
@@ -386,7 +386,7 @@ def test_standing_rules_leave_a_transfer_that_quotes_two_orders_to_operators(sho
     assert (shop.returned, shop.to_do) == ([], len(found))
 
 
-def test_partial_or_late_quote_of_an_orders_reference_does_not_prevent_its_expiry(shop):
+def test_order_still_expires_if_its_reference_is_quoted_partially_or_late(shop):
     shorter, late, inside, named = (
         shop.order(bank_reference=reference) for reference in ("QQ-100", "QQ-200", "QQ-300", "QQ-300-2")
     )
@@ -398,7 +398,7 @@ def test_partial_or_late_quote_of_an_orders_reference_does_not_prevent_its_expir
     assert [*map(shop.state, (shorter, late, inside, named))] == [*["closed"] * 3, "funded"]
 
 
-def test_another_shops_reference_that_is_a_common_word_does_not_block_automatic_funding(shop, harness):
+def test_common_word_as_another_shops_reference_does_not_block_automatic_funding(shop, harness):
     other = fresh("shop")
     execute(harness, AddShop(shop=other))
     for reference in ("INVOICE", "2035", "OTHER-123"):
@@ -474,7 +474,7 @@ def test_operators_decide_if_the_buyers_other_order_matches_the_amount_better(ha
     assert shop.returned == [100]
 
 
-def test_part_payments_fund_an_order_once_the_shops_fees_cover_their_tolerated_shortage(harness, clock):
+def test_part_payments_fund_an_order_once_shop_fees_cover_their_tolerated_shortage(harness, clock):
     shop = Shop(harness, clock, **ALL_RULES, **TOLERANT)
     uncovered = shop.order()
     too_short = shop.order()
@@ -555,7 +555,7 @@ def test_second_payment_matching_the_buyers_next_order_is_left_to_operators(shop
     assert shop.to_do == 1
 
 
-def test_unpaid_order_expires_only_once_bank_statements_are_complete_up_to_its_deadline(shop):
+def test_unpaid_order_expires_only_once_statements_are_complete_up_to_its_deadline(shop):
     order = shop.order()
     timely = shop.order()
     unnamed = shop.order(7_000)

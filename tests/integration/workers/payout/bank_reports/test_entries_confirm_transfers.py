@@ -92,7 +92,7 @@ def test_payout_is_booked_once_whichever_source_reports_it_first(
 
 
 @pytest.mark.parametrize("is_feed_away", [False, True])
-def test_payout_return_on_a_statement_is_stored_with_the_reason_from_the_banks_returns_feed(
+def test_payout_return_on_a_statement_gets_its_reason_from_the_returns_feed(
     make_harness, account, is_feed_away
 ):
     bank = ScriptedBank()

@@ -68,7 +68,7 @@ def settled(market):
 
 
 @pytest.mark.parametrize("order", ORDERS)
-def test_withdrawal_whose_payment_was_lost_from_the_journal_settles_without_being_paid_again(market, order):
+def test_withdrawal_settles_without_being_paid_again_if_the_journal_lost_its_payment(market, order):
     repeat_lost_payments_id(market, order, DESTINATION)
     assert settled(market) == [WITHDRAWAL]
     assert market.at_bank() == {WITHDRAWAL}
@@ -79,7 +79,7 @@ def test_withdrawal_whose_payment_was_lost_from_the_journal_settles_without_bein
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.parametrize("was_paid", [False, True])
-def test_lost_payments_id_reused_for_another_account_pauses_payouts_until_operators_resolve_it(
+def test_reusing_a_lost_payments_id_for_another_account_pauses_payouts_until_resolved(
     market, order, was_paid
 ):
     repeat_lost_payments_id(market, order, ANOTHER)

@@ -66,7 +66,7 @@ def test_amount_only_rejection_does_not_lift_an_earlier_account_refusal(market):
 
 
 @pytest.mark.parametrize(("amount_only", "ended"), [(False, "sch-1"), (True, None)])
-def test_rejecting_a_scheduled_payout_ends_its_schedule_unless_only_the_amount_is_rejected(
+def test_rejecting_a_payout_ends_its_schedule_unless_only_the_amount_is_rejected(
     harness, market, amount_only, ended
 ):
     allow_schedules(harness, market.shop)

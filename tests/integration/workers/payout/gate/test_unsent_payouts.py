@@ -35,9 +35,7 @@ def why(market, **more):
 
 
 @at_each_stage
-def test_unsent_payouts_fail_to_cover_a_debt_only_as_needed_and_after_seller_verification(
-    market, is_submitted
-):
+def test_debt_cancels_unsent_payouts_only_as_needed_and_after_seller_verification(market, is_submitted):
     small = market.harness.released_order(market.shop, splits={market.seller: 1_000}, currency="EUR")
     for amount in (WITHDRAWAL, 4_400, 500):
         market.withdraw(amount)
@@ -135,7 +133,7 @@ def test_rejection_holds_other_payouts_to_the_account_until_each_is_approved(mar
 
 
 @pytest.mark.parametrize("stop", ["freeze", "pause"])
-def test_lifting_a_freeze_or_pause_lists_the_waiting_payouts_in_the_action_log(market, stop):
+def test_lifting_a_freeze_or_pause_logs_the_waiting_payouts(market, stop):
     market.withdraw()
     market.submit()
     STOPS[stop].make(market)

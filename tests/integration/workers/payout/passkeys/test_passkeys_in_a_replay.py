@@ -63,7 +63,7 @@ def test_thiefs_requests_do_not_overtake_a_lost_passkey_registration(shop, lost_
         (True, ["passkey_requirement_ended"], True, "enrolled", "enrolled"),
     ],
 )
-def test_passkey_setting_refuses_a_replayed_enrolment_only_if_the_setting_has_not_changed(
+def test_passkey_setting_refuses_a_replayed_enrolment_only_if_the_setting_is_unchanged(
     shop, *, was_on, lost_actions, is_on, without_passkey, with_passkey
 ):
     shop.set_term(on=was_on)

@@ -118,7 +118,7 @@ def test_withdrawal_behind_another_shops_password_flood_is_accepted_in_the_first
     assert turns_until_paid(harness, asked, other.withdraws(paid, 100)) == 1
 
 
-def test_withdrawal_behind_password_guesses_at_another_seller_is_accepted_in_the_first_batch(
+def test_withdrawal_behind_guesses_at_another_seller_is_accepted_in_the_first_batch(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)

@@ -70,7 +70,7 @@ REFUSED = ("withdrawal.rejected", "wrong_password")
 WITHDRAWAL_ACCEPTED = ("withdrawal.accepted", None)
 
 
-def test_reset_approved_by_two_operators_allows_a_new_password_with_a_cooling_off_period(
+def test_reset_approved_by_two_operators_allows_a_new_password_with_cooling_off(
     harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
     harness.execute(

@@ -147,7 +147,7 @@ def restore_after_which_the_shop_resends_both(harness, lost, newer):
 )
 @pytest.mark.parametrize("newer_kind", NEWER)
 @pytest.mark.parametrize("lost_kind", LOST)
-def test_replayed_request_and_a_newer_one_get_the_same_answers_as_without_a_restore(
+def test_restore_does_not_change_the_answers_to_replayed_and_newer_requests(
     harness, platform, lost_kind, newer_kind, restore
 ):
     def history(password):
@@ -203,7 +203,7 @@ def test_requests_held_during_the_replay_keep_their_order(harness, platform, is_
     assert state(harness, platform, seller)["passwords"] == [THIRD]
 
 
-def test_withdrawal_waits_for_a_queued_password_change_that_may_have_been_sent_first(harness, platform):
+def test_withdrawal_waits_for_a_queued_password_change_that_may_predate_it(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = platform.withdraws(seller, 1_000, password=NEW)
     with replaying(harness):
@@ -214,7 +214,7 @@ def test_withdrawal_waits_for_a_queued_password_change_that_may_have_been_sent_f
     assert answers(harness, withdrawal) == [COOLING_OFF]
 
 
-def test_password_change_undecided_at_the_restore_point_is_applied_before_a_replayed_one(harness, platform):
+def test_password_change_undecided_at_the_restore_point_precedes_a_replayed_one(harness, platform):
     seller = harness.a_seller(platform)
     first = platform.changes_password(seller, old=OLD, new=NEW)
     harness.book_seller_requests(first)
@@ -224,9 +224,7 @@ def test_password_change_undecided_at_the_restore_point_is_applied_before_a_repl
     assert state(harness, platform, seller)["passwords"] == [THIRD]
 
 
-def test_resent_password_change_lost_in_a_restore_is_decided_before_the_withdrawal_after_it(
-    harness, platform
-):
+def test_lost_and_resent_password_change_is_decided_before_the_following_withdrawal(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     change, resent = (platform.changes_password(seller, old=OLD, new=NEW, event_id="e-1") for _ in range(2))
     withdrawal = platform.withdraws(seller, 5_000, password=NEW)
@@ -240,9 +238,7 @@ def test_resent_password_change_lost_in_a_restore_is_decided_before_the_withdraw
 
 
 @pytest.mark.parametrize("event_id", ["e-1", "e-2"])
-def test_withdrawal_lost_in_a_restore_and_resent_with_a_newer_password_is_accepted_once(
-    harness, platform, event_id
-):
+def test_lost_withdrawal_resent_with_a_newer_password_is_accepted_once(harness, platform, event_id):
     seller = harness.a_seller(platform, available=10_000)
     lost = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id="e-1")
     resent = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id=event_id, password=NEW)
@@ -253,7 +249,7 @@ def test_withdrawal_lost_in_a_restore_and_resent_with_a_newer_password_is_accept
     assert state(harness, platform, seller)["withdrawals"] == [(5_000, "accepted")]
 
 
-def test_enrolment_lost_in_a_restore_wins_over_a_different_one_sent_under_its_event_id(harness, platform):
+def test_lost_enrolment_wins_over_a_different_one_with_its_event_id(harness, platform):
     seller = fresh("s")
     lost = platform.enrols(seller, password=NEW, event_id="e-1")
     with replaying(harness):
@@ -268,9 +264,7 @@ def test_enrolment_lost_in_a_restore_wins_over_a_different_one_sent_under_its_ev
 
 
 @pytest.mark.parametrize("reused", ["another request", "an invalid request"])
-def test_enrolment_reusing_a_replayed_event_id_cannot_add_an_account_before_a_password_change(
-    harness, platform, reused
-):
+def test_enrolment_reusing_a_replayed_event_id_cannot_overtake_a_password_change(harness, platform, reused):
     seller = harness.a_seller(platform)
     theft = platform.enrols(seller, destination_id="d-2", destination=OTHER_ACCOUNT, event_id="e-1")
     earlier = {
@@ -312,9 +306,7 @@ def test_withdrawal_undecided_at_the_restore_point_does_not_overtake_a_password_
     assert answers(harness, theft) == [("withdrawal.rejected", "wrong_password")]
 
 
-def test_replayed_password_change_sends_a_withdrawal_to_review_although_its_cooling_off_ended(
-    harness, platform
-):
+def test_replayed_password_change_sends_a_withdrawal_to_review_even_after_cooling_off(harness, platform):
     """
     The withdrawal's cooling-off period ends during the outage, before the password change that was
     lost in the restore is replayed.

@@ -340,7 +340,7 @@ class _SlowBank(ScriptedBank):
 
 
 @pytest.mark.typed_names
-def test_late_bank_status_of_a_refunds_previous_attempt_does_not_fail_the_retry(
+def test_late_bank_status_of_an_earlier_attempt_does_not_fail_the_retry(
     cli: Holdfast, make_harness: HarnessFactory
 ) -> None:
     """

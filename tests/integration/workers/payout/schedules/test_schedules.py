@@ -132,9 +132,7 @@ def test_schedule_is_rejected_unless_seller_page_and_shop_option_are_enabled(har
     assert answers(harness.send_seller_requests(platform.sets_schedule(seller))) == ["schedules_disabled"]
 
 
-def test_schedule_id_cannot_be_reused_for_other_terms_or_after_the_schedule_is_replaced(
-    harness, platform, seller
-):
+def test_schedule_id_cannot_be_reused_for_other_terms_or_after_replacement(harness, platform, seller):
     def sets(*arguments, **terms):
         return harness.send_seller_requests(platform.sets_schedule(seller, *arguments, **terms))
 
@@ -376,7 +374,7 @@ def test_replay_keeps_arrival_order_of_run_and_withdrawal_despite_a_waiting_refu
 
 
 @pytest.mark.parametrize("run_is_first", [True, False])
-def test_withdrawals_in_a_replay_wait_until_an_earlier_failed_refund_event_is_discarded(
+def test_replayed_withdrawals_wait_until_an_earlier_failed_refund_event_is_discarded(
     harness, platform, seller, run_is_first
 ):
     events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
@@ -410,7 +408,7 @@ def test_withdrawals_in_a_replay_wait_until_an_earlier_failed_refund_event_is_di
 
 
 @pytest.mark.parametrize("is_run", [True, False])
-def test_withdrawal_undecided_at_the_restore_point_waits_until_the_replay_reaches_that_point(
+def test_withdrawal_undecided_at_the_restore_point_waits_until_the_replay_gets_there(
     harness, platform, seller, is_run
 ):
     harness.book_withdrawals(
@@ -449,7 +447,7 @@ def test_lost_run_command_is_resent_and_a_duplicate_pays_once(harness, platform,
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_replayed_scheduled_payout_wins_over_a_new_one_sent_under_its_event_id(harness, platform, seller):
+def test_replayed_scheduled_payout_wins_over_a_new_one_with_its_event_id(harness, platform, seller):
     event_id = fresh("e")
     new = a_run(platform.shop, seller, 3_000, event_id=event_id)
     lost = replace(a_run(platform.shop, seller, 10_000, event_id=event_id), is_replayed=True)
@@ -530,9 +528,7 @@ def test_runs_need_the_shops_scheduled_payouts_option_and_a_finalized_upgrade(ha
 
 
 @pytest.mark.parametrize(("stop", "ended"), [("debt", []), ("rejection", ["payout_rejected"])])
-def test_schedule_ends_if_operators_reject_its_unsent_payout_but_not_if_a_debt_cancels_it(
-    harness, platform, stop, ended
-):
+def test_schedule_ends_if_operators_rather_than_a_debt_stop_its_unsent_payout(harness, platform, stop, ended):
     seller = harness.a_seller(platform)
     order = harness.released_order(platform.shop, splits={seller: 10_000})
     harness.send_seller_requests(platform.sets_schedule(seller))

@@ -181,7 +181,7 @@ def test_retried_request_is_checked_against_its_first_arrival_time(harness, plat
     assert answers(harness.send_seller_requests(request)) == ACCEPTED
 
 
-def test_relay_tracks_the_seller_and_withdrawal_queues_up_to_an_expired_links_expiry_time(harness, shop):
+def test_relay_tracks_the_seller_and_withdrawal_queues_up_to_a_links_expiry(harness, shop):
     add_link(harness, shop, "s-1")
     expired_at = expire(harness, shop, timedelta(0))
     with harness.engine.connect() as connection:
@@ -238,9 +238,7 @@ def test_replayed_link_authorises_replayed_requests_without_reopening_the_page(h
     assert answers(harness.send_seller_requests(enrolment(platform, "s-1"))) == NO_LINK
 
 
-def test_expired_link_authorises_a_replayed_request_only_if_its_queue_had_not_been_drained(
-    harness, platform, shop
-):
+def test_expired_link_authorises_a_replayed_request_only_if_its_queue_was_backlogged(harness, platform, shop):
     add_link(harness, shop, "drained")
     expire(harness, shop, timedelta(hours=3))
     drain(harness)
@@ -258,9 +256,7 @@ def test_expired_link_authorises_a_replayed_request_only_if_its_queue_had_not_be
 @pytest.mark.parametrize(
     "is_replay_open", [True, False], ids=["during the replay", "before it was asked for"]
 )
-def test_request_waiting_for_a_link_lost_in_a_restore_does_not_block_the_replay(
-    harness, platform, shop, is_replay_open
-):
+def test_request_waiting_for_a_lost_link_does_not_block_the_replay(harness, platform, shop, is_replay_open):
     seller = harness.a_seller(platform, available=5_000)
     restored_to = now(harness)
     change = by_agent(

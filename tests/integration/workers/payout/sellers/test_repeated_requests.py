@@ -67,7 +67,7 @@ def test_reencrypted_duplicate_gets_the_first_answer_and_leaves_the_lockout_unch
     assert failures(harness, platform) == 1
 
 
-def test_password_guesses_under_a_used_event_id_cause_no_lockout_and_get_limited_feedback(harness, platform):
+def test_password_guesses_under_a_used_event_id_cause_no_lockout(harness, platform):
     def guess(password):
         return harness.send_seller_requests(platform.enrols("s", event_id="e", password=password))[0].data
 

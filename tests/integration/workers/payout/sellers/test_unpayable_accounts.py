@@ -172,7 +172,7 @@ def test_a_changed_profile_applies_as_soon_as_the_connector_restarts(bank, shop)
 
 
 @pytest.mark.parametrize("is_connector_back", [False, True])
-def test_replay_after_a_long_connector_outage_accepts_and_refuses_the_same_accounts_as_before(
+def test_replay_after_a_long_connector_outage_accepts_the_same_accounts_as_before(
     bank, shop, is_connector_back
 ):
     bank.last_ran(3 * DAY)
@@ -246,7 +246,7 @@ def test_qr_iban_accepted_before_the_connector_upgrade_stays_enrolled(bank, shop
 
 
 @pytest.mark.parametrize("after_the_restore", ["connector down", "connector back", "profile changed"])
-def test_replayed_qr_iban_enrolment_is_accepted_only_if_it_predates_the_connector_upgrade(
+def test_replay_accepts_only_qr_iban_enrolments_that_predate_the_connector_upgrade(
     bank, shop, after_the_restore
 ):
     bank.last_ran_as_0_10(4 * HOUR)

@@ -172,7 +172,7 @@ def test_refused_transfer_stays_unknown_while_status_queries_go_unanswered(submi
     assert (sent.row.state, sent.money) == ("unknown", 4_000)
 
 
-def test_unanswered_transfer_unknown_to_the_bank_is_resent_once_and_fails_if_refused(
+def test_unanswered_transfer_unknown_to_the_bank_is_resent_once(
     submit_to: HandOver,
 ) -> None:
     sent = submit_to(ScriptedBank(submit=[NO_ANSWER, REFUSED], find=[NEVER_SEEN]))

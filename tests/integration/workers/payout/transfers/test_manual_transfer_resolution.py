@@ -134,7 +134,9 @@ def test_payout_resolved_as_not_made_restores_the_balance(an_unknown_payout: Unk
     assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
-def test_manual_resolution_is_refused_until_a_payouts_status_has_been_unknown_long_enough(an_unknown_payout: Unknown) -> None:
+def test_manual_resolution_is_refused_until_a_payouts_status_has_been_unknown_long_enough(
+    an_unknown_payout: Unknown,
+) -> None:
     payout = an_unknown_payout()
     with pytest.raises(CommandFailed, match="the bank may still report it"):
         payout.end(MADE, unknown_for=timedelta(hours=1))

@@ -275,7 +275,7 @@ def undo(funded_shop: ShopWithFunds, name: str) -> Ran:
     )
 
 
-def test_clawback_paid_out_to_the_shop_can_be_undone_only_when_cash_covers_it_again(
+def test_undoing_a_clawback_paid_to_the_shop_needs_cash_to_cover_it(
     funded_shop: ShopWithFunds,
 ) -> None:
     for source, amount in (("recovered", 5_000), ("fees", 10_000)):

@@ -252,7 +252,7 @@ def test_verifying_lifts_no_freeze_and_unfreezing_verifies_nobody(harness, platf
     assert paid(harness) == [1_000]
 
 
-def test_account_not_in_the_verified_name_needs_review_until_one_withdrawal_is_approved(harness, platform):
+def test_account_in_another_name_needs_review_until_one_withdrawal_is_approved(harness, platform):
     seller = a_verified_seller(harness, platform, name="Eve Stranger")
     assert withdraw(harness, platform, seller, 100, withdrawal_id="w-1") == [UNDER_REVIEW]
     assert why(harness, platform, "w-1") == "under_review"
@@ -272,9 +272,7 @@ def test_account_not_in_the_verified_name_needs_review_until_one_withdrawal_is_a
     assert paid(harness) == [200, 300, 400, 500]
 
 
-def test_approving_an_over_limit_withdrawal_clears_a_name_mismatch_only_if_reviewers_saw_it(
-    harness, platform
-):
+def test_approving_a_withdrawal_clears_a_name_mismatch_only_if_reviewers_saw_it(harness, platform):
     seller = a_verified_seller(harness, platform)
     set_limits(harness, platform.shop, seller, per_withdrawal=500)
     assert withdraw(harness, platform, seller, 600, withdrawal_id="w-1") == [OVER_LIMIT]

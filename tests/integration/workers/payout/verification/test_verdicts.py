@@ -107,9 +107,7 @@ def test_an_invalid_verdict_is_rejected_and_changes_nothing(harness, platform, c
     assert harness.value("SELECT count(*) FROM seller_verdicts WHERE shop_id = :s", s=platform.shop) == 0
 
 
-def test_verdict_dated_long_after_its_message_was_signed_is_rejected_even_if_processed_late(
-    harness, platform
-):
+def test_verdict_dated_long_after_its_signature_is_rejected_even_if_processed_late(harness, platform):
     on_time = platform.verdict("s-1", decided_at=ahead(280))
     late = platform.verdict("s-1", decided_at=ahead(0))
     late = structs.replace(

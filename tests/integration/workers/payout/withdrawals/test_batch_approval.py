@@ -77,7 +77,7 @@ AT_ANY_TIME = (seller_limit, name_mismatch, account_refused, rejection_proposed,
         *((cause, "after") for cause in (*AT_ANY_TIME, not_verified, debt, password_changed)),
     ],
 )
-def test_batch_skips_a_withdrawal_held_by_more_than_the_shops_limit_and_reports_why(shop, cause, when):
+def test_batch_skips_a_withdrawal_held_for_reasons_besides_the_shops_limit(shop, cause, when):
     shop.withdraw(shop.seller(), 3_000)
     seller = shop.seller()
     if when == "before":
@@ -134,7 +134,7 @@ def test_batch_skips_a_refused_account_written_in_another_format(shop):
     assert shop.paid() == [3_000]
 
 
-def test_batch_skips_a_seller_with_a_proposed_rejection_even_after_one_operator_approves(shop):
+def test_batch_skips_a_seller_with_a_proposed_rejection_despite_one_operators_approval(shop):
     name = shop.withdraw(seller := shop.seller())
     other = shop.withdraw(seller, 2_000)
     shop.review(RejectWithdrawal, name, "cy")
@@ -174,7 +174,7 @@ def test_withdrawals_still_need_approval_and_cooling_off_after_a_limit_is_lifted
     assert shop.paid() == [3_000, 6_000]
 
 
-def test_batch_lists_sellers_sharing_an_account_in_any_format_even_outside_the_batch(shop):
+def test_batch_lists_sellers_sharing_an_account_even_outside_the_batch(shop):
     lookalike = NATIONAL | {"account_number": "11115432"}
     for destination in (STRANGERS, NATIONAL, lookalike, STRANGERS):
         shop.send(shop.platform.enrols(shop.seller(), destination_id="d-2", destination=destination))

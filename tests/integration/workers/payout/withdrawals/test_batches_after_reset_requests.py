@@ -73,7 +73,7 @@ def test_reset_request_excludes_the_seller_for_30_days_unless_declined(shop):
     assert shop.paid() == [2_031, 3_000]
 
 
-def test_owners_reset_request_excludes_the_seller_despite_a_thiefs_password_change_or_request(shop):
+def test_owners_reset_request_excludes_the_seller_despite_a_thiefs_password_change(shop):
     change_password(shop, seller := shop.seller())
     request_reset(shop, seller)
     shop.send(shop.platform.changes_password(seller, old=NEW_PASSWORD, new="the thief's second one"))
@@ -124,7 +124,7 @@ def test_reset_request_refused_by_a_limit_still_excludes_the_seller(shop, monkey
     assert shop.paid() == [6_000]
 
 
-def test_one_refused_reset_request_a_day_is_stored_and_counts_toward_no_limit(shop):
+def test_one_refused_reset_request_a_day_is_stored_without_counting_toward_limits(shop):
     first = request_reset(shop, seller := shop.seller())
     refused = [request_reset_refused(shop, seller) for _ in range(3)]
     request_reset_refused(shop, "nobody")
@@ -149,7 +149,7 @@ def test_refused_request_is_not_stored_until_the_upgrade_is_finalized(shop):
     assert stored(shop) == [first]
 
 
-def test_refused_reset_request_stops_excluding_the_seller_once_an_approved_reset_is_completed(shop):
+def test_refused_reset_request_stops_excluding_the_seller_after_a_completed_reset(shop):
     honest = shop.seller()
     robbed = shop.seller()
     for seller in (honest, robbed):
@@ -163,7 +163,7 @@ def test_refused_reset_request_stops_excluding_the_seller_once_an_approved_reset
 
 
 @pytest.mark.parametrize(("owner_asks", "is_changed"), [(request_reset, True), (enrol_refused, False)])
-def test_owners_proposed_reset_still_excludes_the_seller_after_the_thiefs_request_is_declined(
+def test_declining_a_thiefs_request_keeps_a_seller_with_a_proposed_reset_excluded(
     shop, owner_asks, is_changed
 ):
     owners = owner_asks(shop, seller := shop.seller())
@@ -183,7 +183,7 @@ def test_owners_proposed_reset_still_excludes_the_seller_after_the_thiefs_reques
     assert shop.paid() == [6_000]
 
 
-def test_owners_approved_reset_still_excludes_the_seller_after_the_thiefs_request_is_declined(shop):
+def test_declining_a_thiefs_request_keeps_a_seller_with_an_approved_reset_excluded(shop):
     owners = request_reset(shop, seller := shop.seller())
     approve_reset(shop, seller, owners, "ada", "ben")
     request_reset(shop, seller)

@@ -336,9 +336,7 @@ def recover(harness, event):
 
 
 @pytest.mark.parametrize("other_sales", [0, 9_000], ids=["debit", "credit"])
-def test_withdrawal_waits_while_the_bank_entry_of_a_settlement_with_a_chargeback_is_retried(
-    harness, other_sales
-):
+def test_withdrawal_waits_while_a_bank_entry_that_includes_a_chargeback_is_retried(harness, other_sales):
     shop, platform, order = a_card_seller(harness)
     shop.settle(line("payment", order))
     shop.release(order)
@@ -356,7 +354,7 @@ def test_withdrawal_waits_while_the_bank_entry_of_a_settlement_with_a_chargeback
     assert money(harness, platform, "s-1") == (6_000, 0)
 
 
-def test_settlements_orders_are_not_released_while_the_reversal_of_its_credit_is_retried(harness):
+def test_settlements_orders_are_not_released_while_its_credit_reversal_is_retried(harness):
     shop, platform, order = a_card_seller(harness)
     settlement_id = shop.report(line("payment", order))
     shop.entry(10_000, settlement_id)

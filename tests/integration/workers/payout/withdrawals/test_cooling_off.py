@@ -74,7 +74,7 @@ def test_early_timer_is_rescheduled_and_a_duplicate_does_nothing(
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_overdue_scan_resumes_a_withdrawal_with_a_lost_timer_only_after_its_cooling_off(
+def test_withdrawal_with_a_lost_timer_is_resumed_only_after_cooling_off(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller, _ = a_cooling_withdrawal(harness, platform)

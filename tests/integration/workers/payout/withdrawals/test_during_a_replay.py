@@ -43,7 +43,7 @@ def awaited(harness, event):
         return bool(find_not_taken_in(connection, [event.key]))
 
 
-def test_new_withdrawal_does_not_take_the_money_of_one_lost_in_a_restore(harness, platform, seller):
+def test_new_withdrawal_does_not_take_the_money_of_a_lost_one(harness, platform, seller):
     begin_replay(harness)
     assert harness.seller_withdraws(platform.withdraws(seller, 7_000)) == []
     lost = replace(platform.withdraws(seller, 6_000), is_replayed=True)

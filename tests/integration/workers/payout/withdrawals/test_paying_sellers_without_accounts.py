@@ -31,7 +31,7 @@ def add(cli, platform, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("seller_is", ["not enrolled", "without accounts", "erased"])
-def test_closing_shops_seller_without_an_account_is_paid_to_one_that_operators_add(
+def test_closing_shops_seller_is_paid_to_an_account_that_operators_add(
     cli, harness, platform, add, seller_is
 ):
     shop = platform.shop

@@ -123,7 +123,7 @@ def test_rejected_account_number_needs_review_until_one_payout_is_approved(
     assert seller.paid() == [200, 300, 400]
 
 
-def test_rejected_account_still_needs_review_after_another_is_approved_but_only_for_its_seller(
+def test_rejected_account_still_needs_review_after_the_sellers_other_account_is_approved(
     harness, platform, seller
 ):
     seller.adds("d-2", STRANGERS)

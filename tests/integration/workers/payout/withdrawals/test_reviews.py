@@ -151,7 +151,7 @@ def test_rejection_racing_the_cooling_off_timer_either_pays_or_restores_the_mone
     assert money(harness, platform, seller) == expected[answer]
 
 
-def test_over_limit_withdrawal_after_a_password_change_needs_review_and_then_cooling_off(
+def test_over_limit_withdrawal_after_password_change_needs_review_then_cooling_off(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)

@@ -200,7 +200,7 @@ def test_operator_removing_a_destination_fails_its_unsent_transfer(harness, plat
     assert list(compare_transfers(known, [])) == [], "recovery does not expect it at the bank"
 
 
-def test_transfer_the_bank_never_received_is_not_resubmitted_after_its_destination_is_removed(make_harness):
+def test_transfer_the_bank_never_received_is_not_resubmitted_to_a_removed_destination(make_harness):
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[NEVER_SEEN]))
     platform = harness.platform(harness.a_shop())
     seller = rob(harness, platform)

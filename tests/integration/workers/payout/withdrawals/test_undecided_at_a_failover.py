@@ -175,9 +175,7 @@ RECOVERY = ("promote", "detect", "begin_replay", "end_replay")
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("released_after", RECOVERY)
-def test_withdrawal_paid_before_a_failover_is_accepted_once_a_later_hold_is_released(
-    failover, kind, released_after
-):
+def test_already_paid_withdrawal_is_accepted_once_a_later_hold_is_released(failover, kind, released_after):
     failover.has_due_hold(10_77)
     request = failover.has_undecided(kind, 14_30, is_paid=True)
     failover.has_due_hold(41_71)
@@ -190,7 +188,7 @@ def test_withdrawal_paid_before_a_failover_is_accepted_once_a_later_hold_is_rele
 
 
 @pytest.mark.parametrize(("amount", "answer"), [(50_00, ACCEPTED), (60_00, REJECTED)])
-def test_withdrawal_unknown_to_the_bank_is_decided_only_after_due_holds_are_released(
+def test_withdrawal_unknown_to_the_bank_stays_undecided_until_due_holds_are_released(
     failover, amount, answer
 ):
     request = failover.has_undecided("waiting", amount, is_paid=False)
@@ -220,7 +218,7 @@ def test_only_the_request_that_the_bank_paid_is_accepted(failover, kind, steps, 
     assert failover.available() == held - 50_00
 
 
-def test_two_withdrawals_paid_before_a_failover_are_accepted_once_their_holds_are_released(failover):
+def test_two_already_paid_withdrawals_are_accepted_once_their_holds_are_released(failover):
     first = failover.has_undecided("waiting", 50_00, is_paid=True)
     failover.has_due_hold(50_00)
     failover.has_due_hold(30_00)
@@ -292,7 +290,7 @@ def refund(harness, failover, sold):
 
 @pytest.mark.parametrize("is_replayed", [False, True])
 @pytest.mark.parametrize("released_after", RECOVERY)
-def test_refund_deferred_at_a_failover_is_accepted_once_the_due_hold_is_released(
+def test_deferred_refund_is_accepted_once_the_due_hold_is_released(
     harness, failover, refund, released_after, is_replayed
 ):
     failover.has_due_hold(50_00)
@@ -319,7 +317,7 @@ def test_a_refund_that_was_rejected_and_sent_again_is_paid_once(harness, failove
 
 
 @pytest.mark.parametrize("is_paid", [False, True])
-def test_withdrawal_is_funded_before_a_waiting_refund_only_if_the_bank_already_paid_it(
+def test_withdrawal_is_funded_before_a_waiting_refund_only_if_already_paid(
     harness, failover, refund, is_paid
 ):
     failover.has_due_hold(50_00)

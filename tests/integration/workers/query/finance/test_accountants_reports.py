@@ -63,7 +63,7 @@ def report(holdfast, *arguments):
     return list(csv.DictReader(io.StringIO(ran.out)))
 
 
-def test_net_totals_in_the_sellers_report_add_up_to_the_sellers_ledger_balances(cli, harness, shop):
+def test_net_totals_in_the_sellers_report_add_up_to_their_ledger_balances(cli, harness, shop):
     totals = Counter()
     # The clock may pass a quarter's or a year's end during the test.
     year = datetime.now(UTC).year

@@ -93,7 +93,7 @@ class Month:
         ]
 
 
-def test_entry_of_a_late_bank_statement_counts_in_the_period_of_its_bank_day(cli, harness, at):
+def test_late_statements_entry_counts_in_the_period_of_its_bank_day(cli, harness, at):
     month = Month(cli, harness, "EUR")
     order = month.shop.order(10_000)
     unpaid = {"incoming": 100, "held": -100}
@@ -135,7 +135,7 @@ def test_matching_or_unmatching_credits_later_does_not_change_a_final_periods_re
     assert {row["bank_day"] for row in month.rows("journal", "--from", FIRST)} == {str(LAST)}
 
 
-def test_payouts_and_refunds_count_in_the_period_in_which_the_bank_debits_them(cli, make_harness, at):
+def test_payouts_and_refunds_count_in_the_period_of_their_bank_debit(cli, make_harness, at):
     bank = ScriptedBank(submit=[SETTLED, PENDING, SETTLED, SETTLED])
     month = Month(cli, make_harness(bank), "USD")
     shop = month.shop
@@ -191,7 +191,7 @@ def commission(holdfast, shop):
     return balances((row for row in rows if row["order_id"]), by="seller")
 
 
-def test_chargebacks_can_be_shown_net_and_winning_them_later_changes_no_earlier_period(cli, harness, at):
+def test_winning_a_chargeback_later_changes_no_earlier_period(cli, harness, at):
     shop = CardShop(harness, fee_bps=1_000)
     held = shop.order(10_000)
     released = shop.order(10_000)
@@ -222,7 +222,7 @@ def test_chargebacks_can_be_shown_net_and_winning_them_later_changes_no_earlier_
     assert named["held_taken_back"] == named["part_released"] == held["order_id"]
 
 
-def test_journal_shows_the_seller_of_a_returned_fee_and_the_reason_for_a_seller_credit(cli, harness):
+def test_journal_shows_a_returned_fees_seller_and_a_seller_credits_reason(cli, harness):
     shop = CardShop(harness, fee_bps=1_000, refund_days=14)
     order = shop.order(6_000)
     shop.settle(line("payment", order))

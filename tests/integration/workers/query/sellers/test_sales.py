@@ -252,9 +252,7 @@ def test_earlier_refund_stays_a_refund_when_a_chargeback_follows(cards):
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_provider_refund_before_the_upgrade_is_finalized_counts_and_reverses_as_a_clawback(
-    harness, cards, is_released
-):
+def test_provider_refund_counts_as_a_clawback_before_the_upgrade_is_finalized(harness, cards, is_released):
     periods = Periods(cards)
     order = paid(cards)
     if is_released:
@@ -369,7 +367,7 @@ def test_refund_deducted_from_the_buyers_transfer_is_excluded_from_gross_sales(t
 
 
 @pytest.mark.parametrize("parts", [[100_00], [60_00, 40_00]])
-def test_order_refunded_before_payment_counts_as_one_sale_even_if_recalled_and_paid_again(transfers, parts):
+def test_order_refunded_before_payment_counts_once_even_if_recalled_and_paid_again(transfers, parts):
     periods = Periods(transfers)
     order = transfers.order(100_00)
     refund(transfers, order, 100_00)

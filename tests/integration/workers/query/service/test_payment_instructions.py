@@ -110,9 +110,7 @@ def scan(svg):
         ("TR330006100519786457841326", "TGBATRIS", False),
     ],
 )
-def test_qr_code_is_given_only_for_sepa_accounts_and_needs_a_bic_outside_the_eea(
-    harness, iban, bic, has_code
-):
+def test_qr_code_needs_a_sepa_account_and_outside_the_eea_a_bic(harness, iban, bic, has_code):
     choose(harness, register(harness, iban), bic=bic)
     shop = harness.a_shop()
     shown = instructions(harness, shop, place(harness, shop))
@@ -228,7 +226,7 @@ def test_buyers_account_must_be_a_registered_client_account_in_that_currency(har
         choose(harness, holder="Acme\nNL91ABNA0417164300")
 
 
-def test_already_registered_qr_iban_cannot_be_chosen_as_the_account_that_buyers_pay(harness):
+def test_buyers_cannot_be_told_to_pay_an_already_registered_qr_iban(harness):
     qr_iban = "CH4431999123000889012"
     harness.execute(
         "INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)"

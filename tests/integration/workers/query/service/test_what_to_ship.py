@@ -103,7 +103,7 @@ def test_chargeback_assigned_to_a_seller_lowers_the_amount_to_ship_only_once(sho
     assert kept(shop, order) == [4_000, 0]
 
 
-def test_resolved_dispute_and_another_sellers_card_refund_both_lower_the_amount_to_ship(shop, kept):
+def test_resolved_dispute_and_another_sellers_card_refund_both_reduce_what_ships(shop, kept):
     order = shop.order(splits=CART)
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["a"]))
     resolution = {"dispute_id": "d-1", "refunds": [{"seller_id": "a", "amount": 1_000}]}

@@ -224,7 +224,7 @@ def test_repeating_the_first_of_two_conflicting_requests_is_not_reported_as_disp
     assert run(market, [first, second] if is_first_lost else [second], [repeat]) == []
 
 
-def test_finding_shows_the_seller_and_amount_of_the_lost_and_the_newer_event(market):
+def test_finding_shows_seller_and_amount_of_the_lost_and_newer_events(market):
     lost, newer = RIVALS["withdrawal.requested", "withdrawal_id"](market)
     [finding] = run(market, [lost], [newer])
     assert [str(side) for side in (finding.lost, finding.later)] == [
@@ -300,7 +300,7 @@ def test_invalid_request_that_takes_a_lost_withdrawals_id_is_reported(market):
 
 
 @pytest.mark.parametrize("is_detected", [True, False])
-def test_password_change_that_takes_a_lost_changes_event_id_is_reported_or_undone(market, is_detected):
+def test_password_change_reusing_a_lost_changes_id_is_reported_or_undone(market, is_detected):
     lost = SEALED["change"](market, event_id="e-1")
     stolen = market.platform.changes_password(market.a, old=PASSWORD, new="the thief's own", event_id="e-1")
     findings = run(market, [lost], [stolen], is_detected=is_detected)
@@ -325,7 +325,7 @@ def test_failed_request_that_is_sent_again_is_not_reported(market):
     assert run(market, lost, newer) == []
 
 
-def test_lost_password_change_is_replayed_even_if_a_newer_order_has_its_event_id(market):
+def test_lost_password_change_is_replayed_despite_a_newer_order_with_its_id(market):
     """
     Each key scope has its own event ids, so whoever holds the key for orders cannot block a
     seller's password change.
@@ -338,7 +338,7 @@ def test_lost_password_change_is_replayed_even_if_a_newer_order_has_its_event_id
     assert answer.data["reason"] == "wrong_password"
 
 
-def test_lost_event_is_reported_if_an_event_missing_from_the_stream_took_its_id(market):
+def test_lost_event_is_reported_if_one_outside_the_stream_took_its_id(market):
     stream = Stream(market.harness)
     lost, newer = (order_paid(market.shop, event_id="e-1") for _ in range(2))
     stream.lose(lost)
@@ -432,7 +432,7 @@ def test_replay_starts_before_a_pending_password_change(market):
 
 
 @pytest.mark.parametrize("status", [BankStatus.PENDING, BankStatus.SETTLED])
-def test_payout_lost_in_a_restore_does_not_settle_a_newer_transfer_with_its_id(make_harness, status):
+def test_lost_payout_does_not_settle_a_newer_transfer_with_its_id(make_harness, status):
     bank = ScriptedBank(submit=[TransferAnswer(BankStatus.REFUSED)], find=[TransferAnswer(status)])
     market = Market(harness := make_harness(bank))
     id_ = end_to_end_id_of(payout_id_of(market.shop, "w-1"))
@@ -456,7 +456,7 @@ def test_payout_lost_in_a_restore_does_not_settle_a_newer_transfer_with_its_id(m
     harness.execute("DELETE FROM replays")
 
 
-def test_debit_of_a_lost_refund_settles_no_newer_refund_until_the_replay_is_verified(market):
+def test_lost_refunds_debit_settles_no_newer_refund_until_the_replay_is_verified(market):
     harness = market.harness
     order = market.held()
     harness.send_bank_events(sent.bank_credited(sent.credit_data(order)))

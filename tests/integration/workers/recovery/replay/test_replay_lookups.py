@@ -42,7 +42,7 @@ ATTEMPTS_READ = """
 """
 
 
-def test_replay_reads_only_the_held_password_attempts_of_the_events_it_looks_up(engine) -> None:
+def test_replay_reads_held_password_attempts_only_for_events_it_looks_up(engine) -> None:
     keys = [("/shops/acme#sellers", str(number)) for number in range(1, 201)]
     with engine.connect() as connection:
         connection.execute(text(HOLD))

@@ -40,7 +40,7 @@ def test_withdrawal_waits_only_if_upcoming_releases_cover_its_whole_amount(harne
 
 
 @pytest.mark.parametrize("matched_after", [1, 2])
-def test_withdrawal_waits_for_a_credit_that_is_matched_while_its_funds_are_checked(harness, matched_after):
+def test_withdrawal_waits_for_a_credit_matched_during_its_funds_check(harness, matched_after):
     shop = harness.a_shop()
     order = order_data(splits={"s-1": 10_000})
     # The order and its credit commit without seeing each other.

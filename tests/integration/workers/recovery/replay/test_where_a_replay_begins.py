@@ -370,7 +370,7 @@ def test_replay_republishes_an_undecided_withdrawal_whether_or_not_it_is_funded(
 
 @pytest.mark.release
 @pytest.mark.parametrize("is_finalized", [False, True])
-def test_replay_keeps_waiting_for_an_undecided_withdrawal_only_if_the_upgrade_is_finalized(
+def test_replay_keeps_awaiting_an_undecided_withdrawal_only_if_the_upgrade_is_finalized(
     site, harness, monkeypatch, is_finalized
 ):
     """
@@ -464,7 +464,7 @@ def test_replay_lease_is_renewed_in_the_background_for_short_periods(site: Site)
         assert wait_until(seconds_left, timeout_s=90) <= 5
 
 
-def test_replay_progress_without_a_timestamp_does_not_change_which_holds_may_be_released(site):
+def test_replay_progress_without_a_timestamp_does_not_change_which_holds_are_releasable(site):
     first_limit = request_replay(site)
     with site.engine.begin() as connection:
         replay = replays.find_newest_replay(connection)

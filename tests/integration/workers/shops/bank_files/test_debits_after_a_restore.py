@@ -116,16 +116,14 @@ def test_unknown_debit_is_reported_with_its_remedy(market, details):
         ([Proof.BANK_LIST, Proof.COPY], 1),
     ],
 )
-def test_unknown_debit_is_reported_only_if_recovery_relies_on_the_copy_of_the_payment_files(
-    market, proofs, findings
-):
+def test_unknown_debit_is_reported_only_if_recovery_relies_on_copied_payment_files(market, proofs, findings):
     record_loss(market, *proofs)
     market.end_day(debit(20_000))
     assert len(find_debits(market)) == findings
 
 
 @pytest.mark.parametrize(("hours_later", "findings"), [(4, 0), (-7, 1)], ids=["at 13:00", "at 02:00"])
-def test_previous_days_debit_is_reported_unless_the_data_loss_began_after_midnight_everywhere(
+def test_previous_days_debit_is_reported_unless_data_loss_began_after_midnight_everywhere(
     market, hours_later, findings
 ):
     market.end_day(debit(20_000))
@@ -181,7 +179,7 @@ def test_replayed_debit_of_an_apparently_unsent_file_is_reported(market):
     assert len(find_debits(market)) == 1
 
 
-def test_confirming_the_banks_list_clears_an_unknown_debit_even_if_the_list_omits_it(market, tmp_path):
+def test_confirming_the_banks_list_clears_even_an_unknown_debit_it_omits(market, tmp_path):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000, end_to_end_id=LOST_ID))
     confirm_empty_list(market, tmp_path)
@@ -198,7 +196,7 @@ def test_booking_a_refund_paid_by_hand_lets_payouts_resume(market, payout_engine
 
 
 @pytest.mark.parametrize("quoted_id", [LOST_ID, LOST_ID.upper()])
-def test_unknown_debit_with_our_payment_id_is_still_reported_after_a_write_off(market, quoted_id):
+def test_unknown_debit_with_our_payment_id_stays_reported_after_a_write_off(market, quoted_id):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000, end_to_end_id=quoted_id))
     [finding] = find_debits(market)

@@ -46,7 +46,7 @@ def test_assigned_debit_settles_the_file_and_the_day_reconciles(market, file, de
     assert market.reconciles(day)
 
 
-def test_debit_for_part_of_a_file_is_assigned_only_if_operators_name_its_payments(market, file):
+def test_debit_for_part_of_a_file_needs_operators_to_name_its_payments(market, file):
     day = market.end_day(debit(2_000), debit(1_000))
     payments = dict(zip((1_000, 2_000), market.payments(file), strict=True))
     assert "name those that it paid" in market.refusal(*assign(market, file))

@@ -63,9 +63,7 @@ def test_file_is_removed_under_its_old_name_after_a_profile_change(market, file,
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("outcome", ["cancel", "resend"])
 @pytest.mark.parametrize("collected", ["before the approval", "unnoticed before the approval", "after it"])
-def test_cancel_or_resend_has_no_effect_if_the_bank_client_collects_the_file_first(
-    market, file, outcome, collected
-):
+def test_cancel_or_resend_does_nothing_if_the_file_is_collected_first(market, file, outcome, collected):
     [path] = market.connector.out()
     proposal = market.propose(*resolve(file, outcome))
     if collected != "after it":

@@ -62,7 +62,7 @@ def test_accepted_payments_are_not_cancelled_while_a_statement_is_missing(market
     assert market.transfer_states(file) == ["settled", "settled"]
 
 
-def test_missing_statements_do_not_block_cancellation_if_the_bank_sends_none_on_quiet_days(market, file):
+def test_missing_statements_do_not_block_cancellation_if_the_bank_skips_quiet_days(market, file):
     calendar = replace(market.connector.profile.statement_calendar, every_business_day=False)
     with market.harness.engine.begin() as connection:
         save_calendar(connection, "haus", calendar)

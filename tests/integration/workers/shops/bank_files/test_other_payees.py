@@ -47,7 +47,7 @@ def test_debit_to_the_same_account_or_none_needs_no_review(market, file, payee):
     assert reviews(market) == []
 
 
-def test_wrong_payee_in_a_notification_opens_a_review_that_the_statement_does_not_reopen(market, file):
+def test_statement_does_not_reopen_a_payee_review_opened_by_a_notification(market, file):
     [payment] = market.payments(file)
     entry = iso.Entry("10.00", "DBIT", payment, code="PMNT/ICDT/ESCT", payee=STRANGERS)
     market.connector.receive("early.xml", iso.notification([entry], account=market.account))

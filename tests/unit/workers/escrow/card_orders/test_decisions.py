@@ -9,7 +9,7 @@ SPLITS = {"A": 60_00, "B": 40_00}
 
 
 @pytest.mark.parametrize("shares", [{}, {"A": 1}, {"A": 60_00, "B": 40_00}])
-def test_card_loss_may_be_assigned_to_each_seller_up_to_their_whole_split(shares):
+def test_each_seller_may_be_assigned_a_loss_up_to_their_whole_split(shares):
     assert refuse_loss(shares, SPLITS, other_losses=0) is None
 
 
@@ -17,7 +17,7 @@ def test_card_loss_may_be_assigned_to_each_seller_up_to_their_whole_split(shares
     ("shares", "reason"),
     [({"A": 1, "B": 40_01}, Reason.INVALID_DATA), ({"A": 1, "C": 1}, Reason.UNKNOWN_SELLER)],
 )
-def test_loss_assignment_is_refused_if_one_share_is_too_large_or_for_an_unknown_seller(shares, reason):
+def test_loss_assignment_with_an_excessive_share_or_unknown_seller_is_refused(shares, reason):
     assert refuse_loss(shares, SPLITS, other_losses=0).reason is reason
 
 

@@ -147,7 +147,7 @@ def test_file_without_seller_id_amount_and_currency_columns_is_refused(content, 
         read_balances(content)
 
 
-def test_comma_in_yen_amounts_is_read_as_decimal_if_another_row_groups_thousands_with_dots():
+def test_comma_in_yen_is_decimal_if_another_row_groups_thousands_with_dots():
     balances = read_balances(f"{HEADER}a;980,000;JPY\nb;1.250,000;JPY".encode())
     assert balances.amounts_minor == {"a": 980, "b": 1_250}
 

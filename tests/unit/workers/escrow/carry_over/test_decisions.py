@@ -50,5 +50,5 @@ def test_row_equal_to_the_sum_of_five_others_is_flagged_as_total(others, doubtfu
     assert [*find_doubts(amounts, known=set(), similar=set())] == doubtful
 
 
-def test_id_that_lacks_the_leading_zero_it_had_in_an_earlier_import_is_flagged():
+def test_id_that_lost_its_leading_zero_since_an_earlier_import_is_flagged():
     assert [*find_doubts({"123": 1, "0124": 2}, known=set(), similar={"0123", "0124"})] == ["123"]

@@ -39,7 +39,7 @@ def test_reversal_of_released_money_takes_a_proportional_part_from_the_shops_fee
 
 
 @given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
-def test_reversal_takes_no_more_than_is_left_of_the_fee_or_of_the_sellers_amount(
+def test_reversal_takes_at_most_the_remaining_fee_and_remaining_seller_amount(
     amount: int, bps: int, data: st.DataObject
 ) -> None:
     fee_left = fee_minor(amount, bps)
@@ -53,14 +53,14 @@ def test_reversal_takes_no_more_than_is_left_of_the_fee_or_of_the_sellers_amount
 
 
 @pytest.mark.parametrize(("share", "fee"), [(30_00, 3_00), (55_00, 5_50), (58_00, 8_00), (60_00, 10_00)])
-def test_reversal_after_a_manual_clawback_takes_from_the_fee_what_the_seller_cannot_cover(
+def test_reversal_after_a_manual_clawback_takes_the_sellers_shortfall_from_the_fee(
     share: int, fee: int
 ) -> None:
     assert ReleasedShare(50_00, 10_00, Commission(100_00, 1_000), manual_minor=40_00).fee_in(share) == fee
 
 
 @given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
-def test_manual_clawback_shifts_a_reversal_to_the_fee_only_if_the_seller_cannot_cover_it(
+def test_manual_clawback_shifts_only_the_sellers_reversal_shortfall_to_the_fee(
     amount: int, bps: int, data: st.DataObject
 ) -> None:
     fee = fee_minor(amount, bps)

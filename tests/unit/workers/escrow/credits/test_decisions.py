@@ -35,7 +35,7 @@ def test_seller_credit_is_paid_from_the_shops_fees_before_clawed_back_money(fees
         (30_00, 25_00, 25_00, 5_00),
     ],
 )
-def test_credit_that_forgives_a_debt_is_paid_from_clawed_back_money_before_fees(
+def test_credit_forgiving_a_debt_is_paid_from_clawed_back_money_before_fees(
     recovered, charged_back, from_fees, from_recovered
 ):
     shop = balance(fees=100_00, recovered=recovered, charged_back=charged_back, owed=30_00)
@@ -72,7 +72,7 @@ def test_seller_credit_reduces_fees_recovered_money_and_debt():
         (balance(fees=-10_00, recovered=30_00), 0, 0, 20_00),
     ],
 )
-def test_credit_granted_by_operators_is_paid_from_uncommitted_clawed_back_money_before_fees(
+def test_operator_credit_is_paid_from_uncommitted_clawed_back_money_before_fees(
     shop, seller_owes, from_fees, from_recovered
 ):
     parts = decide_credit(20_00, shop, owed_minor=seller_owes, by_operators=True)

@@ -121,7 +121,7 @@ def test_a_refund_is_all_or_nothing() -> None:
     assert sum(part.amount_minor for part in fits.parts) == 101
 
 
-def test_refund_naming_an_unknown_seller_and_a_released_hold_is_refused_as_unknown_seller() -> None:
+def test_refund_reports_an_unknown_seller_in_preference_to_a_released_hold() -> None:
     decision = decide_refund([a_hold(HoldState.RELEASED)], {"s-1": 1, "stranger": 1})
     assert isinstance(decision, Refused)
     assert decision.reason is Reason.UNKNOWN_SELLER
@@ -201,16 +201,14 @@ def test_a_hold_without_money_cannot_be_disputed():
     ("asked", "refund", "excess"),
     [(20_00, 20_00, 0), (30_00, 30_00, 0), (30_01, 30_00, 1), (60_00, 30_00, 30_00)],
 )
-def test_card_dispute_resolution_refunds_what_is_still_held_and_reports_the_rest_as_excess(
-    asked, refund, excess
-):
+def test_card_resolution_refunds_what_is_held_and_reports_the_rest_as_excess(asked, refund, excess):
     hold = a_hold(HoldState.FROZEN, amount=60_00, refunded=30_00)
     decision = decide_resolution([hold, HELD], {hold.hold_id}, ["s-1"], {"s-1": asked})
     assert decision == (GiveBack((RefundOf(hold, refund),)), {"s-1": excess})
 
 
 @pytest.mark.parametrize(("named", "limit"), [(None, 30_00), ([], 60_00)], ids=["transfer", "card"])
-def test_dispute_refund_is_limited_to_the_held_amount_for_transfers_and_the_split_for_cards(named, limit):
+def test_refund_limit_is_held_amount_for_transfers_and_whole_split_for_cards(named, limit):
     hold = a_hold(HoldState.FROZEN, amount=60_00, refunded=30_00)
     within, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit})
     beyond, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit + 1})
@@ -219,7 +217,7 @@ def test_dispute_refund_is_limited_to_the_held_amount_for_transfers_and_the_spli
 
 
 @pytest.mark.parametrize("named", [[], ["held", "refunded"]])
-def test_card_dispute_refund_for_a_fully_refunded_seller_is_reported_entirely_as_excess(named):
+def test_card_refund_for_a_fully_refunded_seller_is_reported_entirely_as_excess(named):
     decision = decide_resolution([HELD, REFUNDED], {HELD.hold_id}, named, {"refunded": 60_00})
     assert decision == (GiveBack(()), {"refunded": 60_00})
 
@@ -236,7 +234,7 @@ def late_refund(amount=30_00, *, hold=RELEASED, is_funded=True, asked_at=IN_TIME
     return decide_late_refund(hold, share, amount, is_funded=is_funded, asked_at=asked_at)
 
 
-def test_fee_given_in_a_refund_request_shrinks_in_proportion_when_the_refund_is_reduced():
+def test_explicit_refund_fee_shrinks_proportionally_when_the_refund_is_reduced():
     parts = tuple(RefundOf(a_hold(seller=seller), 30) for seller in "abc")
     named = name_fees(GiveBack(parts), {"a": 30, "b": 60, "c": 30}, {"a": 0, "b": 6})
     assert [part.named_fee_minor for part in named.parts] == [0, 3, None]
@@ -262,11 +260,11 @@ def test_late_refund_is_taken_from_seller_and_fee_in_proportion(amount, from_sel
         {"hold": replace(RELEASED, refundable_until=None), "asked_at": None},
     ],
 )
-def test_refund_after_release_is_refused_if_disabled_overdue_unfunded_or_above_the_sale(facts):
+def test_refund_after_release_is_refused_if_disabled_overdue_unfunded_or_excessive(facts):
     assert reason_of(late_refund(**facts)) is Reason.NOT_REFUNDABLE
 
 
-def test_refund_deadline_does_not_apply_to_a_refund_that_the_bank_already_paid():
+def test_deadline_does_not_apply_to_a_refund_the_bank_already_paid():
     assert late_refund(asked_at=None) == RefundOf(RELEASED, 30_00, fee_minor=3_00)
 
 
@@ -281,9 +279,7 @@ def test_refund_deadline_does_not_apply_to_a_refund_that_the_bank_already_paid()
         (7_00, RefundCover(20_00, 0, 500_00), 3_00, 20_00),
     ],
 )
-def test_shop_pays_the_part_of_a_late_refund_that_the_sellers_balance_cannot_cover(
-    available, cover, returned_fees, advance
-):
+def test_shop_pays_the_sellers_shortfall_on_a_refund_after_release(available, cover, returned_fees, advance):
     parts = decide_cover(
         [late_refund(30_00)], {"released": available}, cover, returned_fees_minor=returned_fees
     )
@@ -315,7 +311,7 @@ def test_one_sellers_balance_does_not_cover_anothers_refund():
 @pytest.mark.parametrize(
     ("recovered", "fees_left", "recovered_left"), [(0, 77_00, 0), (5_00, 82_00, 0), (50_00, 97_00, 30_00)]
 )
-def test_shop_covers_a_sellers_refund_shortfall_from_clawed_back_money_before_its_fees(
+def test_shop_covers_a_sellers_refund_shortfall_from_clawed_back_money_before_fees(
     recovered, fees_left, recovered_left
 ):
     cover = RefundCover(100_00, recovered, advance_headroom_minor=500_00)
@@ -355,7 +351,7 @@ def test_delivery_is_refused_for_unknown_sellers_or_closed_holds(holds, sellers,
         ([RELEASED], {"has_unpaid_refund": True}, False, True),
     ],
 )
-def test_shop_may_cancel_an_unpaid_order_but_only_operators_a_partly_released_one(
+def test_shop_may_cancel_unpaid_orders_but_only_operators_partly_released_ones(
     holds, facts, shop_may, operators_may
 ):
     unpaid = OrderMoney(

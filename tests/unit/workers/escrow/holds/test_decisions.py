@@ -76,7 +76,7 @@ def test_hold_is_released_at_or_after_its_due_time(late: timedelta) -> None:
     assert decide(hold, NOON + late) == Release(hold, fee_minor=250)
 
 
-def test_hold_due_by_the_database_clock_is_not_released_until_a_second_clock_agrees() -> None:
+def test_due_hold_is_not_released_until_a_second_clock_agrees() -> None:
     """Without this check, a database clock that is an hour fast would release holds an hour early."""
     hold = a_hold()
     late = NOON + timedelta(hours=1)
@@ -85,7 +85,7 @@ def test_hold_due_by_the_database_clock_is_not_released_until_a_second_clock_agr
     assert decide_release(hold, now=late, confirmed_until=early) == AwaitClock(HOLD_ID)
 
 
-def test_hold_not_due_by_the_database_clock_waits_even_if_the_second_clock_is_ahead() -> None:
+def test_second_clock_running_ahead_does_not_release_a_hold_early() -> None:
     hold = a_hold(release_at=NOON)
     early = NOON - timedelta(microseconds=1)
     late = NOON + timedelta(hours=1)
@@ -109,7 +109,7 @@ def test_released_frozen_or_refunded_hold_is_never_released(state: HoldState, of
         (Funding.ANNOUNCED, False, True, False),
     ],
 )
-def test_release_needs_a_bank_credit_unless_funding_is_announced_and_not_charged_back(
+def test_release_needs_a_bank_credit_or_announced_funding_without_a_chargeback(
     *, funding: Funding, funded: bool, charged_back: bool, goes: bool
 ) -> None:
     hold = a_hold(funding=funding, funded=funded, charged_back=charged_back)

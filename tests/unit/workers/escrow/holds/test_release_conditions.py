@@ -46,7 +46,7 @@ def decide(hold, hour, **facts):
     return decide_release(hold, now=at(hour), confirmed_until=at(hour), **facts)
 
 
-def test_hold_due_during_an_outage_is_released_only_when_the_post_outage_delay_ends():
+def test_hold_due_during_an_outage_waits_out_the_post_outage_delay():
     hold = replace(DUE_AT_11, delayed_until=at(14))
     assert decide(hold, 13) == Wait(ID, until=at(14))
     assert decide(hold, 14) == Release(hold, fee_minor=2_00)
@@ -55,7 +55,7 @@ def test_hold_due_during_an_outage_is_released_only_when_the_post_outage_delay_e
 @pytest.mark.parametrize(
     "hold", [replace(DUE_AT_11, release_at=at(12)), replace(DUE_AT_11, delayed_until=at(12))]
 )
-def test_hold_waits_until_health_checks_show_the_apis_state_past_its_due_time(hold):
+def test_hold_waits_until_api_health_is_known_past_its_due_time(hold):
     assert decide(hold, 14, api_decided_until=at(12)) == Wait(ID, until=at(14) + timedelta(seconds=1))
     assert decide(hold, 14, api_decided_until=at(13)) == Release(hold, fee_minor=2_00)
 
@@ -67,7 +67,7 @@ def test_paused_hold_keeps_its_timer_and_is_not_released(hour, expected):
     assert decide(replace(DUE_AT_11, is_paused=True), hour) == expected
 
 
-def test_due_hold_that_was_funded_late_starts_its_protection_period_instead_of_being_released():
+def test_due_hold_funded_late_starts_its_protection_period_instead_of_being_released():
     assert decide(replace(DUE_AT_11, must_start_period=True), 12) == StartPeriod(ID)
 
 
@@ -95,9 +95,7 @@ def test_exposure_limit_blocks_a_release_only_if_no_bank_credit_has_arrived(fund
         (13, None, 11),
     ],
 )
-def test_hold_waits_until_a_replay_reaches_its_due_time_and_its_restored_bank_credit(
-    credited, restored_to, due
-):
+def test_hold_waits_until_replay_reaches_its_due_time_and_restored_bank_credit(credited, restored_to, due):
     hold = replace(DUE_AT_11, allowed_at=at(credited))
     assert isinstance(decide(hold, 20, restored_to=at(restored_to), due_until=at(due - 1)), Wait)
     assert isinstance(decide(hold, 20, restored_to=at(restored_to), due_until=at(due)), Release)

@@ -57,7 +57,7 @@ def test_checks_that_time_out_are_an_outage_too():
     assert evaluate([success(0), failure(1, took=5), failure(7, took=5)]) == (at(12), {at(0): at(12)})
 
 
-def test_failed_checks_from_one_relay_are_no_outage_while_another_relays_checks_succeed():
+def test_one_relays_failed_checks_are_no_outage_while_another_relays_checks_succeed():
     checks = [check for second in range(30) for check in (success(second), failure(second - 20, took=20))]
     assert evaluate(checks) == (at(29), {})
 
@@ -80,7 +80,7 @@ def test_outage_restored_from_a_backup_does_not_extend_to_the_present():
     assert evaluate(checks) == (at(3_610), {at(0): at(10), at(3_600): at(3_610)})
 
 
-def test_outage_after_a_quick_failover_starts_where_the_period_of_lost_data_ends():
+def test_outage_after_a_quick_failover_starts_where_the_data_loss_ends():
     checks = [success(0), failure(12), failure(18)]
     assert evaluate(checks, lost_until=at(8)) == (at(18), {at(8): at(18)})
 

@@ -18,7 +18,7 @@ NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
         (timedelta(seconds=10), 2, timedelta(seconds=2)),
     ],
 )
-def test_release_delay_equals_the_outage_length_clamped_between_a_minute_and_a_day(lasted, day_seconds, wait):
+def test_release_delay_is_outage_length_clamped_between_a_minute_and_a_day(lasted, day_seconds, wait):
     assert end_of_wait(NOON - lasted, NOON, day_seconds=day_seconds) == NOON + wait
 
 

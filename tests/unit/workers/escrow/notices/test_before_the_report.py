@@ -118,14 +118,14 @@ def stories():
     return [Story(chance) for _ in range(1_000)]
 
 
-def test_fully_booked_report_charges_each_seller_their_own_loss_and_leaves_none_frozen(stories):
+def test_fully_booked_report_charges_sellers_their_own_losses_and_leaves_none_frozen(stories):
     for story in stories:
         totals = story.totals(story.lines)
         found = story.has(totals), story.kept(totals), story.frozen(totals)
         assert found == (story.ends_with, story.ends_with, set()), vars(story)
 
 
-def test_seller_named_in_a_notice_stays_frozen_until_charged_while_report_entries_are_missing(stories):
+def test_named_seller_stays_frozen_until_charged_while_report_entries_are_missing(stories):
     """
     The amount that each seller will keep (`kept`) is final even before all entries are booked,
     so the shop knows what not to ship.

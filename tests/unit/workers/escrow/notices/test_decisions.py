@@ -85,9 +85,7 @@ def test_latest_outcome_applies_in_any_order_of_notices(notices, state):
         ([notice("dispute open")], {}, "AB"),
     ],
 )  # fmt: skip
-def test_notices_of_a_case_determine_each_sellers_share_and_which_sellers_may_be_charged(
-    notices, shares, exposed
-):
+def test_case_notices_determine_each_sellers_share_and_who_may_be_charged(notices, shares, exposed):
     case = case_of(*notices)
     assert dict(case.shares) == shares
     assert find_exposed_sellers(case, CART) == set(exposed)
@@ -145,7 +143,9 @@ WON = notice("dispute won", 0, 60_00, case="won")
         ([LATER], totals(paid=60_00, declared=40_00), "later"),
     ],
 )
-def test_holds_are_frozen_while_a_card_dispute_is_open_or_a_refund_or_chargeback_is_unbooked(notices, booked, frozen):
+def test_holds_are_frozen_while_a_card_dispute_is_open_or_a_refund_or_chargeback_is_unbooked(
+    notices, booked, frozen
+):
     cases = decide_cases(notices, CART, "EUR")
     requested = {"A": 0, "B": booked.declared_minor + booked.reimbursed_minor}
     outlook = Outlook({"A": 60_00, "B": 40_00 - requested["B"]}, requested, {"A": 0, "B": 0}, {})
@@ -167,7 +167,7 @@ def test_event_id_matches_a_case_id_exactly_or_with_a_dash_suffix(other, began):
     assert began_with_other_events("dp_1", [other]) is began
 
 
-def test_notice_is_refused_for_an_unknown_provider_a_future_time_or_too_many_notices():
+def test_notice_is_refused_for_unknown_provider_future_time_or_too_many_notices():
     def refusal(ahead_s=300, *, known=True, others=MAX_NOTICES_PER_PAYMENT - 1):
         at = NOON + timedelta(seconds=ahead_s)
         refused = refuse_notice(at, now=NOON, is_provider_known=known, other_notices=others)
@@ -186,7 +186,7 @@ def test_later_notice_that_names_the_same_sellers_replaces_their_shares():
     assert dict(case_of(lost, opened).shares) == {"A": 10_00, "B": 30_00}
 
 
-def test_one_chargeback_entry_covering_a_refund_and_a_lost_dispute_ends_both_freezes():
+def test_one_chargeback_covering_a_refund_and_a_lost_dispute_ends_both_freezes():
     cart = Cart()
     cart.notify("dashboard", "refund refunded", 10_00, B=10_00)
     cart.notify("dispute", "dispute lost", 30_00, A=30_00)
@@ -206,7 +206,7 @@ def test_refunded_overpayment_leaves_no_freeze_despite_another_refund_paid_by_ot
     assert cart.freezing_cases() == set()
 
 
-def test_refund_of_an_overpayment_leaves_no_freeze_when_a_resolved_complaint_is_charged_back():
+def test_overpayment_refund_leaves_no_freeze_when_a_resolved_complaint_is_charged_back():
     cart = Cart(paid=120_00)
     cart.resolve_complaint(A=20_00)
     cart.notify("dashboard", "refund refunded", 20_00, B=20_00)

@@ -162,7 +162,7 @@ def draw_history(chance):
 
 
 @pytest.mark.parametrize("count", [200, pytest.param(5_000, marks=pytest.mark.release)])
-def test_freeze_ends_earlier_than_in_0_10_1_only_for_sellers_without_outstanding_losses(count):
+def test_only_sellers_without_outstanding_losses_unfreeze_earlier_than_in_0_10_1(count):
     chance = random.Random(count)  # noqa: S311
     ended_sooner = 0
     for history in filterfalse(is_ambiguous, (draw_history(chance) for _ in range(count))):
@@ -177,9 +177,7 @@ def test_freeze_ends_earlier_than_in_0_10_1_only_for_sellers_without_outstanding
 @pytest.mark.parametrize("incident", INCIDENTS)
 @pytest.mark.parametrize("is_named", [True, False])
 @pytest.mark.parametrize("is_alone", [True, False])
-def test_fully_booked_refund_or_dispute_leaves_no_freeze_and_kept_amounts_equal_the_balances(
-    incident, is_named, is_alone
-):
+def test_fully_booked_refund_or_dispute_leaves_no_freeze(incident, is_named, is_alone):
     history = History().add(incident, "A", 30_00, is_named=is_named, returned=10_00)
     if not is_alone:
         history.add("complaint refunded", "B", 20_00)
@@ -188,7 +186,7 @@ def test_fully_booked_refund_or_dispute_leaves_no_freeze_and_kept_amounts_equal_
     assert history.kept(totals) == history.has(totals)
 
 
-def test_both_sellers_stay_frozen_if_one_sellers_refund_is_charged_to_the_others_chargeback():
+def test_refund_charged_to_another_sellers_chargeback_keeps_both_sellers_frozen():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
     assert history.frozen(history.after()) == {"A", "B"}
     assert history.has(history.after()) == {"A": 10_00, "B": 40_00}
@@ -226,7 +224,7 @@ def test_lost_dispute_stays_frozen_while_a_resolutions_or_requested_refund_is_un
 
 
 @pytest.mark.parametrize(("resolved", "disputed", "is_named"), [(20_00, 30_00, True), (30_00, 10_00, False)])
-def test_lost_dispute_stays_frozen_if_its_chargeback_could_be_an_unbooked_resolutions_refund(
+def test_lost_dispute_stays_frozen_if_its_chargeback_could_be_an_unbooked_refund(
     resolved, disputed, is_named
 ):
     history = History().add("complaint refunded without a notice", "A", resolved)
@@ -234,7 +232,7 @@ def test_lost_dispute_stays_frozen_if_its_chargeback_could_be_an_unbooked_resolu
     assert "A" in history.frozen(history.after(0, 1))
 
 
-def test_chargeback_of_the_whole_order_leaves_no_freeze_even_after_a_dispute_resolution():
+def test_full_chargeback_leaves_no_freeze_even_after_a_dispute_resolution():
     history = History().add("lost", "A", 100_00, is_named=False)
     history.resolved["A"] = 60_00
     assert history.frozen(history.after()) == set()
@@ -259,7 +257,7 @@ def test_kept_amount_includes_a_partial_chargeback_reversal_only_after_the_freez
     assert history.kept(history.after())["A"] == 20_00
 
 
-def test_partial_chargeback_reversal_in_an_open_dispute_changes_neither_freeze_nor_kept_amount():
+def test_partial_chargeback_reversal_leaves_an_open_disputes_freeze_unchanged():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.cases = [
         Case(
@@ -281,7 +279,7 @@ def test_won_disputes_reversal_is_not_counted_as_a_partial_return():
     assert history.kept(history.after())["A"] == 30_00
 
 
-def test_requested_refund_made_by_capturing_less_leaves_no_freeze_without_a_refund_entry():
+def test_refund_made_by_capturing_less_leaves_no_freeze_without_a_refund_entry():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.requested["B"] = 20_00
     totals = structs.replace(history.after(), paid_minor=80_00)

@@ -120,7 +120,7 @@ def test_credit_matches_a_settlement_by_amount_plus_id_account_or_text(credit):
         entry(TEXT, booked_at=NOW - timedelta(days=14, seconds=1)),
     ],
 )
-def test_credit_with_a_wrong_amount_id_bank_shop_payer_or_date_matches_no_settlement(credit, payer_account):
+def test_credit_with_one_mismatched_detail_matches_no_settlement(credit, payer_account):
     assert paid_by([settlement(payer_account=payer_account)], [credit]) == {}
 
 
@@ -139,7 +139,7 @@ def test_statement_text_is_ignored_if_the_credit_quotes_an_order():
         (TEXT, "acme", ["acme"], False),
     ],
 )
-def test_credit_matches_by_statement_text_only_if_no_other_shop_or_order_could_own_it(
+def test_credit_matches_by_text_only_without_a_competing_shop_or_order(
     other_shops_text, account_of, expected_by, matches
 ):
     providers = [STRIPE, replace(STRIPE, **OTHER_SHOP, statement_text=other_shops_text)]
@@ -147,13 +147,13 @@ def test_credit_matches_by_statement_text_only_if_no_other_shop_or_order_could_o
 
 
 @pytest.mark.parametrize(("payer_account", "matches"), [(None, True), (ACCOUNT, False)])
-def test_credit_on_the_shops_account_matches_by_text_unless_another_payer_is_expected(payer_account, matches):
+def test_credit_on_shops_account_matches_by_text_unless_another_payer_is_expected(payer_account, matches):
     waiting = settlement(payer_account=payer_account)
     credit = entry(TEXT, payer="ELSEWHERE")
     assert bool(paid_by([waiting], [credit], account_of="acme")) is matches
 
 
-def test_equal_payouts_of_two_shops_match_by_statement_text_only_if_their_texts_differ():
+def test_two_shops_equal_payouts_match_by_text_only_if_their_texts_differ():
     waiting = [settlement(), settlement("po_2", **OTHER_SHOP)]
     credit = entry(TEXT)
     adyen = replace(STRIPE, **OTHER_SHOP, statement_text="ADYEN")
@@ -212,7 +212,7 @@ def test_a_failed_payout_matches_only_a_credit_that_quotes_its_id():
         ([-40_00, 100_00], [-40_00, 60_00], []),
     ],
 )
-def test_negative_settlement_matches_a_bank_debit_or_a_payout_reduced_by_its_amount(nets, bank_shows, booked):
+def test_negative_settlement_matches_a_debit_or_a_payout_reduced_by_its_amount(nets, bank_shows, booked):
     waiting = [settlement(f"po_{number}", net) for number, net in enumerate(nets, 1)]
     entries = [entry(amount=amount, payer=ACCOUNT) for amount in bank_shows]
     assert sorted(paid_by(waiting, entries)) == [f"po_{number}" for number in booked]
@@ -274,7 +274,7 @@ def test_orders_are_funded_only_while_the_deposit_covers_their_fees(
     assert bool(plan) is bool(funded)
 
 
-def test_deposit_that_covers_one_provider_fee_funds_the_earlier_order_not_the_smaller_one():
+def test_deposit_covering_one_fee_funds_the_earlier_order_not_the_smaller():
     large = card_order()
     small = card_order(amount=10_00)
     lines = [payment(100_00, fee=1_00, order=large), payment(10_00, fee=1_00, order=small)]
@@ -282,7 +282,7 @@ def test_deposit_that_covers_one_provider_fee_funds_the_earlier_order_not_the_sm
     assert changed(plan) == [large]
 
 
-def test_chargeback_is_booked_before_new_orders_even_if_its_fee_cannot_be_paid_yet():
+def test_chargeback_is_booked_before_new_orders_even_with_its_fee_unpaid():
     new = card_order()
     old = paid_order()
     plan, _ = next_step([payment(100_00, order=new), chargeback(40_00, fee=15_00, order=old)], new, old)
@@ -290,7 +290,7 @@ def test_chargeback_is_booked_before_new_orders_even_if_its_fee_cannot_be_paid_y
     assert plan.fees == []
 
 
-def test_chargeback_above_its_orders_balance_blocks_other_orders_until_the_deposit_covers_it():
+def test_chargeback_above_its_orders_balance_blocks_other_orders_until_covered_by_deposit():
     new = card_order()
     old = paid_order(refund(30_00), declared=30_00)
     lines = [payment(100_00, order=new), chargeback(100_00, order=old)]
@@ -309,7 +309,7 @@ def test_each_fee_of_an_order_with_a_chargeback_is_charged_once():
     assert cover == Cover(0, 3_00, 3_00)
 
 
-def test_fee_refunded_by_the_provider_is_booked_first_and_helps_pay_a_chargeback_fee():
+def test_refunded_provider_fee_is_booked_first_and_helps_pay_a_chargeback_fee():
     charged = chargeback(40_00, fee=15_00, state=LineState.APPLIED)
     returned = refund(30_00, fee=-1_00, state=LineState.APPLIED)
     order = card_order()
@@ -346,7 +346,7 @@ def test_reserve_or_shop_level_refund_above_the_shops_deposit_is_not_booked(cost
 
 
 @pytest.mark.parametrize(("deposit", "is_funded"), [(10_00, True), (7_00, True), (6_99, False)])
-def test_orders_are_funded_only_if_the_deposit_covers_an_unmatched_refund_under_review(deposit, is_funded):
+def test_orders_are_funded_only_if_the_deposit_covers_an_unmatched_refund(deposit, is_funded):
     order = card_order()
     unknown = refund(7_00)
     plan, _ = next_step([payment(100_00, order=order), unknown], order, deposit=deposit)
@@ -372,7 +372,7 @@ def test_unmatched_positive_report_entry_goes_to_suspense_without_blocking_other
     [[payment(20_00, is_suspended=True)], [payment(1_00, fee=1_00)], [payment(20_00), refund(70_00)]],
     ids=["already there", "nothing after its fee", "the provider kept the cash"],
 )
-def test_report_entry_under_review_is_not_moved_to_suspense_without_cash_in_clearing(lines):
+def test_entry_under_review_does_not_move_to_suspense_without_cash_in_clearing(lines):
     assert not next_step(
         [structs.replace(provider_line, state=LineState.REVIEW) for provider_line in lines], deposit=50_00
     )[0]
@@ -384,7 +384,7 @@ def test_report_entry_under_review_returns_to_waiting_when_its_order_arrives_lat
     assert next_step([early], order)[0] == Plan(to_waiting=[early])
 
 
-def test_charge_and_equal_refund_without_an_order_cancel_out_before_other_entries_are_booked():
+def test_charge_and_equal_refund_without_an_order_cancel_out_before_other_entries():
     order = card_order()
     pair = [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_1")]
     assert next_step([*pair, payment(100_00, order=order)], order)[0] == Plan(cancelling=pair)
@@ -416,7 +416,7 @@ def test_booking_step_can_be_limited_to_given_orders():
 
 @pytest.mark.parametrize(("new_order", "kind"), [(card_order, payment), (paid_order, chargeback)])
 @pytest.mark.parametrize(("count", "in_first_step"), [(3, 2), (12, 4)])
-def test_one_transaction_books_a_third_of_the_orders_but_at_least_the_minimum_batch(
+def test_transaction_books_a_third_of_orders_but_at_least_the_minimum_batch(
     monkeypatch, new_order, kind, count, in_first_step
 ):
     monkeypatch.setattr(decisions, "_MIN_ORDERS_AT_ONCE", 2)
@@ -425,7 +425,7 @@ def test_one_transaction_books_a_third_of_the_orders_but_at_least_the_minimum_ba
     assert changed(plan) == orders[:in_first_step]
 
 
-def test_shops_cost_of_deductions_above_order_amounts_ignores_fees_and_other_orders_reversals():
+def test_sum_of_excess_deductions_ignores_fees_and_other_orders_reversals():
     new = card_order()
     old = paid_order(refund(30_00))
     won = paid_order(chargeback(120_00))
@@ -472,6 +472,6 @@ def test_due_order_is_funded_if_its_commission_covers_the_provider_fee(
     ],
     ids=["chargeback", "excess", "already funded", "funded before", "rule of 0.3.1", "another line is first"],
 )
-def test_commission_does_not_cover_the_provider_fee_except_for_a_first_payment_in_full(order, lines):
+def test_commission_covers_the_provider_fee_only_for_a_first_payment_in_full(order, lines):
     lines = [structs.replace(provider_line, payment_id=order.payment_id) for provider_line in lines]
     assert decide_by_commission(lines, by_id([order]), cover_for(lines, 0), {order.payment_id: 5_00}) == []

@@ -171,7 +171,7 @@ def test_report_entry_that_leaves_its_order_unfunded_goes_to_review(order, line,
 
 
 @pytest.mark.parametrize("order", [card_order(), card_order(is_cancelled=True)])
-def test_payment_and_equal_refund_entries_need_no_review_and_do_not_fund_the_order(order):
+def test_payment_and_equal_refund_neither_need_review_nor_fund_the_order(order):
     after, review = apply(order, [payment(60_00), refund(60_00)])
     assert (after.position, review) == (Position(), [])
 
@@ -211,7 +211,7 @@ def test_reversal_goes_to_review_if_reversals_would_exceed_the_original_entries(
     assert "reverses more" in reasons(order, reversal(70_01))[0]
 
 
-def test_chargeback_reversal_without_a_chargeback_goes_to_review_and_other_entries_are_booked():
+def test_reversal_without_a_chargeback_goes_to_review_while_other_entries_are_booked():
     wrong = chargeback_reversal(30_00)
     order, review = apply(card_order(), [wrong, refund(30_00), payment(100_00)])
     assert balances(order) == Balances(sellers=70_00)
@@ -229,7 +229,7 @@ def test_chargeback_reversal_without_a_chargeback_goes_to_review_and_other_entri
         (3, 2, 60_00, []),
     ],
 )
-def test_chargeback_with_a_repeated_entry_id_is_booked_only_after_the_first_is_reversed(
+def test_chargeback_repeating_an_entry_id_waits_until_the_first_is_reversed(
     chargebacks, reversals, sellers_keep, in_review
 ):
     lines = [chargeback(40_00, line_id="dp_1") for _ in range(chargebacks)]
@@ -294,7 +294,7 @@ def test_charged_back_amount_is_the_provider_deductions_beyond_shop_requested_re
     assert (order.is_paid, order.chargeback_minor) == (is_paid, charged_back)
 
 
-def test_underpaid_order_is_not_marked_paid_merely_by_a_refund_request_for_the_shortfall():
+def test_requesting_a_refund_of_the_shortfall_does_not_mark_an_order_paid():
     short = paid_order(capture_reversal(40_00))
     order = structs.replace(short, totals=structs.replace(short.totals, declared_minor=40_00))
     assert order.is_paid is False
@@ -325,9 +325,7 @@ def test_orders_deductions_count_as_refunds_only_if_no_chargeback_is_outstanding
         ({"A": 20_00, "B": 30_00}, Balances(sellers=50_00, reserved=20_00)),
     ],
 )
-def test_balances_are_equal_whether_a_refund_request_precedes_or_follows_its_report_entry(
-    requested, expected
-):
+def test_balances_are_equal_whether_a_refund_request_precedes_or_follows_its_entry(requested, expected):
     late = paid_order(refund(30_00)).with_refund(requested)
     early = paid_order(refund(30_00), declared=sum(requested.values()))
     assert balances(late) == balances(early) == expected
@@ -422,7 +420,7 @@ def test_legacy_pairing_rule_sends_an_unmatched_report_entry_to_review(order, li
         ([30_00, 30_00], ["first"], 70_00, 1),
     ],
 )
-def test_legacy_pairing_rule_matches_a_refund_entry_to_one_equal_request_or_all_together(
+def test_legacy_rule_pairs_a_refund_with_one_equal_request_or_all_together(
     amounts, settled, credited, unrequested
 ):
     order = paired(paid_order(declared=70_00), 100_00, first=30_00, second=20_00, third=20_00)

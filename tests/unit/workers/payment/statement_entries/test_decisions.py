@@ -146,7 +146,7 @@ def test_debit_naming_a_credit_reverses_at_most_its_remainder() -> None:
     assert taken(debits[:1], [reversible(9, 100, pays=5, parted=False)]) == []
 
 
-def test_debit_naming_no_credit_reverses_a_credit_of_equal_amount_only_if_unambiguous() -> None:
+def test_debit_naming_no_credit_reverses_an_equal_credit_only_if_unambiguous() -> None:
     assert taken([a_debit(1, 40)], [reversible(9, 100, pays=5)]) == []
     assert taken([a_debit(1, 60)], [reversible(9, 60, pays=5)]) == [(1, 9)]
     assert taken([a_debit(1, 60)], [reversible(8, 60, pays=5), reversible(9, 60, pays=6)]) == []
@@ -190,7 +190,7 @@ def test_a_credit_funds_only_its_own_shops_order(owner, accepts_unassigned, is_u
     )
 
 
-def test_credit_of_no_known_shop_funds_the_order_left_after_matching_credits_of_known_shops():
+def test_credit_of_no_known_shop_is_matched_after_credits_of_known_shops():
     payments = [a_payment(8, shop="acme"), a_payment(9, shop="other")]
     assert pairs([a_credit(1), credit_of("acme", 2)], payments) == [(2, 8), (1, 9)]
 
@@ -229,7 +229,7 @@ ORDER = a_payment(9, amount=100_00)
         (79_50, 0, 20_00, []),
     ],
 )
-def test_underpayment_is_accepted_up_to_the_shops_tolerance_or_the_amount_of_an_unsent_refund(
+def test_underpayment_is_accepted_up_to_the_shops_tolerance_or_an_unsent_refund(
     paid, tolerance, refund, shortages
 ):
     matches = decide_shortages(
@@ -325,7 +325,7 @@ def test_split_credit_is_reversed_from_suspense_first_and_then_proportionally(pa
     assert share_reversal(debited, parts) == shares
 
 
-def test_debit_is_divided_in_full_among_the_parts_of_a_split_credit_without_exceeding_any():
+def test_debit_is_fully_divided_among_a_credits_parts_without_exceeding_any():
     parts = [reversible(1, 7, pays=7), reversible(2, 11, pays=8), reversible(3, 1, pays=9), reversible(4, 5)]
     for debited in range(1, 25):
         shares = share_reversal(debited, parts)
@@ -370,5 +370,5 @@ def test_a_blank_reference_identifies_no_credit():
     assert taken([replace(a_debit(1, 100), reference="")], [blank]) == []
 
 
-def test_debit_that_only_shares_a_reference_does_not_reverse_a_part_of_a_split_credit():
+def test_debit_sharing_only_a_reference_does_not_reverse_a_split_credits_part():
     assert taken([a_debit(1, 100)], [replace(reversible(9, 100), is_part=True)]) == []

@@ -20,9 +20,7 @@ def at(time):
         (False, False, "shop_suspended"),
     ],
 )
-def test_seller_link_is_refused_if_the_shop_is_suspended_or_its_seller_page_is_disabled(
-    is_shop_active, has_page, reason
-):
+def test_link_is_refused_for_a_suspended_shop_or_disabled_seller_page(is_shop_active, has_page, reason):
     refusal = find_refusal(is_shop_active=is_shop_active, has_page=has_page)
     assert (refusal and refusal.reason) == reason
 

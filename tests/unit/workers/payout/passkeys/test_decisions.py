@@ -92,7 +92,7 @@ def test_existing_passkey_can_be_replaced_where_passkeys_are_off():
     assert find_refusal(request, Term.OFF) is None
 
 
-def test_new_account_and_first_passkey_are_accepted_while_the_shops_passkey_policy_is_unknown():
+def test_new_account_and_first_passkey_are_accepted_under_an_unknown_passkey_policy():
     new_account = password_request(Purpose.ENROLMENT)
     first_passkey = password_request(Purpose.PASSKEY, has_new_passkey=True)
 

@@ -46,7 +46,7 @@ _LOCK_AT = {5: NOON + timedelta(minutes=15), 10: NOON + timedelta(hours=24)}
 
 
 @pytest.mark.parametrize("wrong", list(itertools.product([False, True], repeat=5)))
-def test_request_with_several_faults_is_refused_for_the_first_in_the_documented_order(
+def test_request_with_several_faults_is_refused_for_the_first_in_documented_order(
     wrong: tuple[bool, ...],
 ) -> None:
     suspended, no_seller, no_destination, locked, bad_seal = wrong
@@ -88,9 +88,7 @@ def test_each_lockout_is_labelled_with_its_duration():
 
 @pytest.mark.parametrize("destination_known", [True, False])
 @pytest.mark.parametrize("locked", [True, False])
-def test_request_for_an_erased_seller_is_refused_as_erased_whatever_the_destination_or_lockout(
-    destination_known, locked
-):
+def test_erased_seller_is_refused_as_erased_whatever_the_destination_or_lockout(destination_known, locked):
     decision = decide_request(
         shop_active=True,
         seller_known=True,

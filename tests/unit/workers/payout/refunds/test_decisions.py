@@ -27,7 +27,7 @@ def returns(amount, *left):
         (100_01, [(FIRST, 60_00), (SECOND, 30_00), (THIRD, 10_00)]),
     ],
 )
-def test_refund_is_split_over_the_orders_bank_credits_in_sequence_up_to_each_amount(refund, transfers):
+def test_refund_is_split_over_bank_credits_in_sequence_up_to_each_amount(refund, transfers):
     assert returns(refund, 60_00, 30_00, 10_00) == transfers
 
 

@@ -77,7 +77,7 @@ def test_each_bank_status_causes_the_expected_change_in_each_state(state: Transf
         assert (change and (change.state, change.postings, change.events)) == expected, status
 
 
-def test_bank_status_contradicts_a_finished_transfer_only_if_it_is_an_opposite_final_status() -> None:
+def test_only_an_opposite_final_bank_status_contradicts_a_finished_transfer() -> None:
     """
     An outdated status is no contradiction, because the transfer may have progressed between the
     status query and the bank's response.
@@ -187,7 +187,7 @@ MINUTE = timedelta(minutes=1)
         (NOON + MINUTE, NOON + MINUTE + timedelta(microseconds=1), AfterRefusal.NOT_EXECUTED),
     ],
 )
-def test_refused_transfer_fails_only_after_the_bank_twice_reports_never_having_seen_it(
+def test_refused_transfer_fails_only_after_the_bank_twice_reports_it_never_seen(
     never_seen_at: datetime | None, asked_at: datetime, means: AfterRefusal
 ) -> None:
     """
@@ -243,7 +243,7 @@ def test_statement_entry_that_returns_the_whole_amount_matches_its_transfer():
     assert matches_instruction(ReportedEntry(500, "EUR", "sim/A", came_back=True), SENT, is_only_bank=False)
 
 
-def test_superseded_transfer_attempt_matches_a_return_entry_only_if_that_return_is_booked():
+def test_superseded_attempt_matches_a_return_entry_only_if_that_return_is_booked():
     entry = ReportedEntry(475, "EUR", "sim/A", came_back=True)
     superseded = replace(SENT, is_over=True)
     assert not matches_instruction(entry, superseded, is_only_bank=True)

@@ -25,7 +25,5 @@ def at(time):
         (at("09:00"), at("10:00"), None),
     ],
 )
-def test_verification_result_dated_in_the_future_or_after_its_own_expiry_is_invalid(
-    decided_at, valid_until, problem
-):
+def test_result_dated_in_the_future_or_after_its_own_expiry_is_invalid(decided_at, valid_until, problem):
     assert find_time_problem(decided_at=decided_at, valid_until=valid_until, now=at("12:00")) == problem

@@ -99,7 +99,7 @@ _WORDS = st.lists(st.text("abcde", min_size=2, max_size=3), min_size=1, max_size
 
 
 @given(_WORDS, _WORDS, st.sampled_from([" ", ", ", " - ", ". "]), st.data())
-def test_names_match_if_and_only_if_they_have_the_same_words_in_any_order(words, others, separator, drawn):
+def test_names_match_exactly_when_they_have_the_same_words_in_any_order(words, others, separator, drawn):
     others = drawn.draw(st.permutations(drawn.draw(st.sampled_from([words, others]))))
     written = separator.join(others).upper().replace("E", "É")
     assert is_same_name(" ".join(words), written) == (sorted(words) == sorted(others))

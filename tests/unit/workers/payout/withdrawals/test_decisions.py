@@ -395,7 +395,7 @@ def test_withdrawal_unaffected_by_data_loss_is_decided_by_the_balance(state):
 
 
 @pytest.mark.parametrize("state", [RecoveryState.PAID, RecoveryState.FUNDED])
-def test_withdrawal_paid_before_a_restore_is_rebooked_only_once_the_balance_covers_it(state):
+def test_withdrawal_paid_before_a_restore_is_rebooked_only_once_funds_cover_it(state):
     impact = DataLossImpact(state)
     assert withdraw_50_after_restore(impact, available=0) == SetAside(state, RecoveryState.PAID)
     assert withdraw_50_after_restore(impact, available=100_00) == Reserve()
@@ -403,11 +403,11 @@ def test_withdrawal_paid_before_a_restore_is_rebooked_only_once_the_balance_cove
 
 @pytest.mark.parametrize("state", [RecoveryState.UNASKED, RecoveryState.UNPAID])
 @pytest.mark.parametrize("available", [0, 100_00])
-def test_withdrawal_lost_in_a_restore_stays_undecided_unless_the_bank_confirms_paying_it(state, available):
+def test_withdrawal_lost_in_a_restore_stays_undecided_unless_the_bank_confirms_payment(state, available):
     assert withdraw_50_after_restore(DataLossImpact(state), available=available) == SetAside(state, state)
 
 
-def test_withdrawal_refused_for_lack_of_funds_before_a_restore_is_refused_again_despite_funds():
+def test_withdrawal_refused_as_unfunded_before_a_restore_is_refused_again_despite_funds():
     decision = withdraw_50_after_restore(DataLossImpact(RecoveryState.SHORT), available=100_00)
     assert reason_of(decision) is Reason.INSUFFICIENT_FUNDS
 

@@ -26,7 +26,7 @@ def test_a_seller_can_withdraw_what_exceeds_the_holdback(terms, released, availa
     assert conditions.withdrawable(available) == withdrawable
 
 
-def test_sellers_own_minimum_and_holdback_override_the_shops_even_if_they_are_zero():
+def test_sellers_own_minimum_and_holdback_override_the_shops_even_if_zero():
     exempt = PayoutTerms(0, 0, Share(0, 30))
     assert exempt.over(SHOP) == exempt
     assert PayoutTerms().over(SHOP) == SHOP
@@ -48,5 +48,5 @@ def test_sellers_own_minimum_and_holdback_override_the_shops_even_if_they_are_ze
         ),
     ],
 )
-def test_holdback_counts_as_lowered_if_one_of_its_settings_falls_even_when_another_rises(old, new, is_lower):
+def test_holdback_counts_as_lowered_if_one_setting_falls_while_another_rises(old, new, is_lower):
     assert lowers_holdback(old, new) is is_lower

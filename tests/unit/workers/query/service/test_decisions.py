@@ -35,7 +35,7 @@ class _Item(BaseModel):
     text: str
 
 
-def test_result_page_holds_only_whole_groups_of_items_within_its_count_and_size_limits() -> None:
+def test_result_page_holds_only_whole_groups_within_its_count_and_size_limits() -> None:
     small = [_Item(text="x")]
     large = [_Item(text="x" * 20_000)]
     assert count_fitting([small] * MAX_ITEMS) == MAX_ITEMS
@@ -62,7 +62,7 @@ def test_query_as_of_a_future_time_is_refused(ahead: int, refused: bool) -> None
     assert (validate_moment("as_of", NOON + timedelta(microseconds=ahead), NOON) is not None) == refused
 
 
-def test_point_in_time_becomes_queryable_once_all_transactions_open_at_that_time_have_ended() -> None:
+def test_point_in_time_becomes_queryable_once_all_transactions_then_open_have_ended() -> None:
     first, second, third = (NOON + timedelta(seconds=seconds) for seconds in range(3))
     samples = [(first, frozenset({"a"})), (second, frozenset({"a", "b"})), (third, frozenset({"b", "c"}))]
     assert newest_settled(samples, frozenset({"a", "b"})) is None

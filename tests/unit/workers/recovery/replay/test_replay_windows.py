@@ -174,7 +174,7 @@ def test_unreadable_message_has_no_dependencies() -> None:
 
 @pytest.mark.parametrize("seller", ["\x00", "\ud800", "", "x" * 65, 5, None])
 @pytest.mark.parametrize("amount", [True, 1.5, "5", None])
-def test_withdrawal_with_a_malformed_seller_id_or_amount_is_ignored_in_replay_planning(
+def test_planning_ignores_a_withdrawal_with_a_malformed_seller_id_or_amount(
     seller: object, amount: object
 ) -> None:
     outside = {"withdrawal_id": "w", "currency": "EUR"}

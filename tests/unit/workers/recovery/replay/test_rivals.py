@@ -31,7 +31,7 @@ def refund(offset, outcome, *, booked_second):
     )
 
 
-def test_later_refund_that_displaced_one_lost_in_a_restore_is_found_among_many_rejections():
+def test_refund_displacing_one_lost_in_a_restore_is_found_among_many_rejections():
     lost = refund(0, Outcome.CONFLICT, booked_second=2_000)
     flood = [refund(offset, Outcome.REJECTED, booked_second=offset) for offset in range(1, 1_000)]
     taker = refund(1_000, Outcome.BOOKED, booked_second=1_000)

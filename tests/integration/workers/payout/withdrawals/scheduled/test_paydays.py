@@ -146,7 +146,7 @@ def test_scheduled_payout_is_skipped_while_the_previous_one_is_pending(market):
     assert market.on(7).pay() == market.on(8).pay() == []
 
 
-def test_scheduled_payout_of_an_unverified_seller_is_made_once_the_seller_is_verified(market):
+def test_scheduled_payout_waits_until_the_seller_is_verified(market):
     seller = market.seller(700)
     market.on(0).schedule(seller)
     market.harness.execute(
@@ -173,7 +173,7 @@ def test_scheduled_payouts_over_the_shops_daily_limit_are_made_the_next_day(mark
 
 
 @pytest.mark.parametrize(("second_has", "is_paid"), [(100_000, 100_000), (300_000, 100_050)])
-def test_scheduled_payout_waits_a_day_if_little_of_the_daily_limit_is_left(market, second_has, is_paid):
+def test_scheduled_payout_waits_a_day_if_the_daily_limit_is_nearly_reached(market, second_has, is_paid):
     set_limits(market.harness, market.shop, scope="shop", per_day=100_050)
     for hour, seller in enumerate([market.seller(100_000), market.seller(second_has)]):
         market.on(hour / 24).schedule(seller, "monthly", 4)

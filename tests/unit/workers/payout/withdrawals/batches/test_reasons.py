@@ -48,7 +48,7 @@ MENTIONED = Mentioned(sharing={"ann"}, reset={"bob"}, key_revoked_at=MONDAY)
         ("carol", ReviewWarning(Cause.KEY_REVOKED, MONDAY)),
     ],
 )
-def test_withdrawal_stays_in_the_batch_if_its_warning_was_shown_in_the_batch_proposal(seller_id, warning):
+def test_withdrawal_stays_in_the_batch_if_the_proposal_showed_its_warning(seller_id, warning):
     assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == set()
 
 
@@ -60,11 +60,11 @@ def test_withdrawal_stays_in_the_batch_if_its_warning_was_shown_in_the_batch_pro
         ("carol", ReviewWarning(Cause.KEY_REVOKED, TUESDAY)),
     ],
 )
-def test_withdrawal_is_excluded_from_the_batch_if_its_warning_arose_after_the_proposal(seller_id, warning):
+def test_withdrawal_is_excluded_if_its_warning_arose_after_the_proposal(seller_id, warning):
     assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == {warning.cause}
 
 
-def test_withdrawal_over_the_shop_limit_stays_in_the_batch_even_if_the_proposal_omits_that():
+def test_withdrawal_stays_in_the_batch_despite_an_unshown_shop_limit_warning():
     warning = ReviewWarning(Cause.SHOP_LIMIT)
 
     assert find_reasons("ann", FACTS, [warning], MENTIONED) == set()

@@ -83,7 +83,7 @@ def causes(*arguments):
 
 
 @pytest.mark.parametrize("stored", STORED)
-def test_review_shows_every_current_warning_as_well_as_the_stored_reason_for_review(stored):
+def test_review_shows_its_stored_reason_and_every_current_warning(stored):
     for cause, given in FACTS.items():
         assert causes(facts(stored_cause=stored, **given)) == {stored, cause}
     checks = AccountChecks(is_name_mismatch=True, is_refused=True, shared_with=["bob"])
@@ -111,7 +111,7 @@ def test_warning_shows_events_from_the_last_30_days_or_since_the_request(
     assert found == ({cause} if is_shown else set())
 
 
-def test_password_change_after_a_proposal_is_a_new_warning_unlike_a_limit_or_freeze():
+def test_password_change_after_proposal_is_a_new_warning_unlike_limits_or_freezes():
     seen = find_warnings(facts(password_replaced_at=NOW - timedelta(hours=1)))
     later = facts(**FACTS["password_changed"], **FACTS["seller_limit"], **FACTS["frozen"])
     assert find_unseen(seen, seen) == []

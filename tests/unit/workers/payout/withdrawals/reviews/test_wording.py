@@ -15,7 +15,7 @@ def test_warning_about_eleven_sellers_lists_ten_and_says_one_more():
     assert name_sellers(sellers) == "a, b, c, d, e, f, g, h, i, j and 1 more"
 
 
-def test_warning_summary_prefixes_per_day_with_the_word_limit_but_not_other_causes():
+def test_warning_summary_adds_the_word_limit_to_the_per_day_cause():
     warnings = [
         ReviewWarning(Cause.RESET_REQUESTED),
         ReviewWarning(Cause.PER_DAY),
