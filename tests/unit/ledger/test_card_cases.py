@@ -167,7 +167,10 @@ def test_dashboard_refund_freezes_funds_if_other_notices_cover_all_shop_requeste
 
 
 def test_failed_refunds_entry_is_not_matched_to_a_shop_requested_refund():
-    """The provider deducted 10.00 for B's failed refund, so B bears it until the provider reverses it."""
+    """
+    The shop requested 20.00 for seller A. The provider also deducted 10.00 for a failed refund of
+    seller B, who bears that until the provider reverses it.
+    """
     cart = Cart()
     cart.request_refund(A=20_00)
     cart.notify("declared", "refund refunded", 20_00)

@@ -215,7 +215,7 @@ def flooded(make_vhost, database_url, monkeypatch):
         yield prober, probes_at
 
 
-def test_probes_wait_for_quarantined_messages_anew_after_a_pause_in_probing(flooded):
+def test_probe_waits_for_the_quarantine_backlog_again_after_an_idle_hour(flooded):
     prober, probes_at = flooded
     assert not probes_at(0)
     assert [*map(probes_at, (60, 64, 68, 72))] == [False, False, False, True]

@@ -247,7 +247,7 @@ def test_a_tolerated_shortage_is_netted_only_against_refunds_before_payment(make
     assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == ([500], 80)
 
 
-def test_underpayment_offset_by_a_refund_can_be_accepted_again_after_a_chargeback(shop):
+def test_operator_can_accept_a_second_short_payment_after_the_first_is_reversed(shop):
     order = order_data()
     shop.report_order(order)
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 2_000}))

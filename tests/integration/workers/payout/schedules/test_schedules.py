@@ -429,7 +429,7 @@ def test_withdrawal_undecided_at_the_restore_point_waits_until_the_replay_gets_t
             give_up_replay(connection)
 
 
-def test_run_command_cannot_skip_the_password_check_of_a_withdrawal(harness, platform, seller):
+def test_decide_runs_command_cannot_pay_a_withdrawal_with_a_wrong_password(harness, platform, seller):
     harness.book_withdrawals(platform.withdraws(seller, 4_000, password=WRONG_PASSWORD))
     harness.handle(
         CommandRow("payout.bank", "decide_runs", f'{{"payout_ids": ["{payout_of(harness, seller)}"]}}')

@@ -196,7 +196,7 @@ def test_one_chargeback_covering_a_refund_and_a_lost_dispute_ends_both_freezes()
     assert cart.freezing_cases() == set()
 
 
-def test_refunded_overpayment_leaves_no_freeze_despite_another_refund_paid_by_other_means():
+def test_refunding_a_buyers_overpayment_neither_charges_nor_freezes_the_seller():
     cart = Cart(paid=120_00)
     cart.refund_another_way(A=10_00)
     cart.notify("dashboard", "refund refunded", 20_00, A=20_00)

@@ -125,7 +125,7 @@ def test_shared_account_warning_lists_ten_sellers_and_counts_the_others():
     assert warning.detail == "a, b, c, d, e, f, g, h, i, j and 2 more"
 
 
-def test_batch_may_approve_only_limit_password_reset_shared_account_and_revoked_key_warnings():
+def test_batch_approval_is_allowed_only_for_the_listed_warnings():
     approved = {cause for cause in Cause if not find_reasons("ann", facts(), [ReviewWarning(cause)], None)}
     limits = {"per_withdrawal", "per_day", "per_hour", "shop_limit"}
     assert approved == limits | {"password_reset", "shared_account", "key_revoked"}
