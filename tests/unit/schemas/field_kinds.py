@@ -198,7 +198,7 @@ def _lines(count: int) -> list[dict[str, Any]]:
 
 FEE = Kind(accepted=(0, 1), refused=(None, "1", 1.0, True, False, -1, MAX + 1, []))
 
-# A field without a row here makes `test_the_table_has_a_row_for_every_field` fail.
+# `test_inbound_fields.py` fails for a field that has no row here.
 TABLE: dict[str, dict[str, Kind]] = {
     "order.paid": {
         "order_id": ID,
