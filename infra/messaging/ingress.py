@@ -8,6 +8,7 @@ sender's keys.
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import cache
 from typing import TypeVar
@@ -329,9 +330,8 @@ class Ingress:
         if verified.key.key_id != last_key_id:
             self._remember_key(read, verified.key.key_id)
         is_agent = AGENT_SCOPE in verified.key.scopes
-        if wrong := _check_ids(delivery, read.envelopes, verified.webhook_id, is_agent=is_agent):
-            reason, detail = wrong
-            return Refusal(reason=reason, detail=detail, signed_by=f"{kind}s/{sender_id}")
+        if refusal := _check_ids(delivery, read.envelopes, verified.webhook_id, is_agent=is_agent):
+            return replace(refusal, signed_by=f"{kind}s/{sender_id}")
         if delivery.attempt == 0:
             # A retry's time in a delay lane does not count as waiting for a worker.
             batch.sent.append((delivery.queue_name, verified.timestamp))
@@ -370,16 +370,17 @@ class Ingress:
 
 def _check_ids(
     delivery: Delivery, envelopes: Sequence[Envelope], webhook_id: str, *, is_agent: bool
-) -> tuple[QuarantineReason, str] | None:
-    """Return the reason and detail if an authentic message has an id that its signer may not use."""
+) -> Refusal | None:
+    """Return a refusal if an authentic message has an id that its signer may not use."""
     if len(envelopes) == 1 and webhook_id != envelopes[0].id and not is_batch(delivery):
-        return QuarantineReason.WEBHOOK_ID_MISMATCH, "webhook-id is not the event's id"
+        return Refusal(QuarantineReason.WEBHOOK_ID_MISMATCH, "webhook-id is not the event's id")
     for envelope in envelopes if is_agent else ():
         withdrawal_id = envelope.data.get("withdrawal_id") if isinstance(envelope.data, dict) else None
         ids = (envelope.id, withdrawal_id) if isinstance(withdrawal_id, str) else (envelope.id,)
         if not all(id_.startswith(AGENT_ID_PREFIXES) for id_ in ids):
             prefixes = " or ".join(AGENT_ID_PREFIXES)
-            return QuarantineReason.WRONG_SCOPE, f"the ids of a key of scope agent begin with {prefixes}"
+            detail = f"the ids of a key of scope agent begin with {prefixes}"
+            return Refusal(QuarantineReason.WRONG_SCOPE, detail)
     return None
 
 
