@@ -17,7 +17,7 @@ from sqlalchemy import Engine, text
 from accounting.audit.run import run_audit
 from infra.messaging.outbox import CommandRow
 from infra.postgres.migrate import migrate
-from tests.integration.changing.record_release import work
+from tests.integration.changing.record_release import run_workload
 from tests.integration.changing.releases import RELEASES
 from tests.integration.changing.transcripts import Transcript, Use, load, save
 from tests.workflow_support.banks import SETTLED, ScriptedBank
@@ -148,7 +148,7 @@ def test_new_code_continues_from_an_old_releases_rows_and_commands(
 @pytest.mark.release
 def test_the_current_statements_can_be_recorded_for_the_next_release(url, engine, tmp_path):
     migrate(url)
-    transcript = work(engine)
+    transcript = run_workload(engine)
     save(transcript, tmp_path / "transcript.jsonl")
     assert load(tmp_path / "transcript.jsonl").statements == transcript.statements
 

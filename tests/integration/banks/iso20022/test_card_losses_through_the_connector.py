@@ -88,9 +88,8 @@ def test_each_kind_of_refund_or_chargeback_is_charged_to_the_seller_once(
 
     shop.release(*orders.values())
     found = {seller: balance(harness.engine, shop.id, seller, currency="EUR") for seller in ROWS}
-    assert {seller: balance["available"] for seller, balance in found.items()} == {
-        s: left for s, (_, left) in ROWS.items()
-    }
+    expected = {seller: left for seller, (_, left) in ROWS.items()}
+    assert {seller: accounts["available"] for seller, accounts in found.items()} == expected
     assert {"held", "refundable", "clearing", "suspense"}.isdisjoint(shop.balances())
     assert shop.balances()["bank_cash"] == -100 * balances[-1]
     assert find_violations(harness.engine) == {}

@@ -114,9 +114,13 @@ def test_install_page_leads_to_an_order_and_a_paid_withdrawal(
             sell_and_withdraw(servers, shop, tmp_path / "bank", late_reference=reference)
         assert_late_transfer_is_held(servers, endpoint)
     assert_init_asks_only_for_a_new_account(machine, init)
+    assert_no_password_is_logged_or_printed(servers, tmp_path / "etc", printed)
+
+
+def assert_no_password_is_logged_or_printed(servers, folder, printed):
     server_log = servers.postgres.log.read_text()
     assert "CREATE ROLE" in server_log
-    stored = [read_file(path).get("HOLDFAST_DATABASE_URL", "") for path in (tmp_path / "etc").glob("*.env")]
+    stored = [read_file(path).get("HOLDFAST_DATABASE_URL", "") for path in folder.glob("*.env")]
     passwords = {*PASSWORDS.values(), *(login_of(url).password for url in stored)} - {""}
     assert [password for password in passwords if password in server_log + printed] == []
 

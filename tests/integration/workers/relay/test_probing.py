@@ -89,11 +89,7 @@ def test_watermark_advances_in_a_backlog_but_never_past_an_unfinished_message(
 def test_watermark_waits_for_a_message_that_a_replaced_consumer_requeued(
     make_vhost, database_url, monkeypatch
 ):
-    """
-    The watermark does not wait for the closed consumer, only for the message that it returned to
-    the queue. The probes carry no consumer count, as in a backlog, so only leases show who is
-    consuming.
-    """
+    """The probes carry no consumer count, as in a backlog, so only leases show who is consuming."""
     monkeypatch.setattr(queue_progress, "RETURN_SECONDS", 0)
     monkeypatch.setattr("infra.rabbitmq.session._REPLY_SECONDS", 30)
     url = make_vhost()

@@ -55,9 +55,8 @@ def test_sellers_statement_adds_up_to_the_current_and_past_balances(harness: Har
     assert (now["held"], now["available"], now["owed"]) == (3_000, 0, 4_000)
     was = ask("balance.requested", seller_id=seller, as_of=then)
     assert was["as_of"].removesuffix("Z") == then.removesuffix("+00:00")
-    assert [(balance["held"], balance["available"], balance["owed"]) for balance in was["balances"]] == [
-        (0, 9_900, 0)
-    ]
+    [earlier] = was["balances"]
+    assert (earlier["held"], earlier["available"], earlier["owed"]) == (0, 9_900, 0)
 
     def is_settled():
         tools.snapshots.look()
@@ -66,20 +65,16 @@ def test_sellers_statement_adds_up_to_the_current_and_past_balances(harness: Har
 
     wait_until(is_settled, "no earlier transaction is open, not even one of autovacuum")
     emitted = ask("statement.requested", seller_id=seller, **{"from": before, "to": _now(harness)})
-    assert [
-        (movement["kind"], movement["amount"], movement["balance"]) for movement in emitted["movements"]
-    ] == [
+    movements = emitted["movements"]
+    assert [(movement["kind"], movement["amount"], movement["balance"]) for movement in movements] == [
         ("released", 9_900, 9_900),
         ("withdrawn", -4_000, 5_900),
         ("claimed", -9_900, -4_000),
     ]
-    assert [movement.get("order_id") for movement in emitted["movements"]] == [
-        order["order_id"],
-        None,
-        order["order_id"],
-    ]
-    assert emitted["movements"][1]["withdrawal_id"] == withdrawal
-    assert [movement.get("commission") for movement in emitted["movements"]] == [100, None, -100]
+    order_id = order["order_id"]
+    assert [movement.get("order_id") for movement in movements] == [order_id, None, order_id]
+    assert movements[1]["withdrawal_id"] == withdrawal
+    assert [movement.get("commission") for movement in movements] == [100, None, -100]
     assert (emitted["opening"], emitted["closing"], emitted["currency"]) == (0, -4_000, "CNY")
     later = ask("statement.requested", seller_id=seller, **{"from": then, "to": "2035-01-01T00:00:00Z"})
     assert "to: at most" in later.get("detail", ""), "400 days"
@@ -91,16 +86,20 @@ def test_sellers_statement_adds_up_to_the_current_and_past_balances(harness: Har
     assert past["closing"] == 9_900
     assert past["final"] is True
 
-    state = ask("order.status_requested", order_id=waiting["order_id"])
+    _assert_order_waits_for_its_credit(harness, ask, waiting)
+    payout = ask("withdrawal.status_requested", withdrawal_id=withdrawal)
+    assert (payout["seller_id"], payout["amount"]) == (seller, 4_000)
+    assert payout["state"] in {"submitted", "settled"}
+
+
+def _assert_order_waits_for_its_credit(harness, ask, order):
+    state = ask("order.status_requested", order_id=order["order_id"])
     assert state["state"] == "held"
     assert state["why"] == "no_credit"
     assert state["funded"] is False
     assert [(hold["state"], hold["amount"]) for hold in state["holds"]] == [("held", 3_000)]
-    harness.send_bank_events(bank_credited(credit_data(waiting)))
-    assert ask("order.status_requested", order_id=waiting["order_id"])["why"] == "period"
-    payout = ask("withdrawal.status_requested", withdrawal_id=withdrawal)
-    assert (payout["seller_id"], payout["amount"]) == (seller, 4_000)
-    assert payout["state"] in {"submitted", "settled"}
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    assert ask("order.status_requested", order_id=order["order_id"])["why"] == "period"
 
 
 def test_balance_shows_holdback_and_next_release_even_for_a_frozen_seller(harness):

@@ -70,7 +70,7 @@ def test_assigned_debit_settles_its_payments_in_any_order_of_booking(market, fil
 def test_debit_marked_as_no_reversal_can_still_be_assigned(market, file):
     day = market.end_day(debit(3_000, batch="OTHER", parts=[("X-1", "1.00")]))
     for entry in market.debits_in_suspense():
-        market.by_two("suspense", "debit", "haus", entry["statement_line"], "--no-reversal")
+        market.run_with_two_operators("suspense", "debit", "haus", entry["statement_line"], "--no-reversal")
     market.succeed(*assign(market, file))
     market.run_connector()
     assert market.reconciles(day)
