@@ -178,7 +178,7 @@ def recover(site, shop, lost, commands):
     )
     received = "".join(f"{file.name},,,,\n" for file in (site.folder / "bank" / "out").glob("*.xml"))
     (site.folder / "received.csv").write_text(f"file,end_to_end_id,amount,currency,account\n{received}")
-    site.as_ada(commands_of("lost-connector.md")[0])
+    site.as_ada(commands_of("lost-connector.md", "End the doubt")[0])
     site.entry_of(4_400)
     site.as_owner(first_report, exit_code=1)
     assert "ask shops to resend" in site.as_owner(replay, exit_code=1)
