@@ -171,7 +171,7 @@ def test_page_key_is_refused_for_other_event_types_and_shop_ids(system, api, sho
     assert {post_signed(api, message).status_code for message in (*messages, enrolment(shop, "s-1"))} == {403}
 
 
-def test_link_expiry_is_judged_by_arrival_at_the_broker_not_processing_time(system, shop):
+def test_link_expiry_depends_on_arrival_at_the_broker_not_processing_time(system, shop):
     """
     The first request arrives in time and is accepted, although it is processed after the expiry.
     The second is signed just as early but arrives after the expiry, and is rejected.

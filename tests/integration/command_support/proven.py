@@ -140,7 +140,7 @@ def claim(shop: str, seller: str, amount: int, name: str) -> tuple[str, ...]:
     return ("claim", "add", *named, "--why", "fraud")
 
 
-def wait_until_judged(url: str, proposal: int) -> str:
+def wait_for_proposal_state(url: str, proposal: int) -> str:
     query = "SELECT state FROM proposals WHERE proposal_id = %s AND state <> 'given'"
     with psycopg.connect(url, autocommit=True) as connection:
         return wait_until(lambda: connection.execute(query, [proposal]).fetchone(), timeout_s=30)[0]

@@ -12,7 +12,7 @@ from holdfast.doctor.diagnosis import merge_by_name
 from holdfast.doctor.operators import check_operators
 from ledger.ids import derive_id
 from schemas.outgoing import FreezeReason, SellerFrozen
-from tests.integration.command_support.proven import claim, wait_until_judged
+from tests.integration.command_support.proven import claim, wait_for_proposal_state
 from tests.integration.command_support.recorded_messages import a_message, record, rows
 from tests.workflow_support.events import DESTINATION, fresh
 from tests.workflow_support.harness import database_engine
@@ -183,7 +183,7 @@ def test_seller_freeze_submitted_in_an_earlier_versions_format_is_still_executed
                 "SELECT give_instruction('seller freeze', %s, NULL, 'ticket 1', false)",
                 [Jsonb({"shop": shop, "seller": SELLER, **options})],
             )
-        assert wait_until_judged(back_office.ada.url, number) == "done"
+        assert wait_for_proposal_state(back_office.ada.url, number) == "done"
     assert freezes_of(harness, shop) == FREEZES
 
 

@@ -20,7 +20,7 @@ from tests.integration.command_support.proven import (
     Staff,
     approvals,
     claim,
-    wait_until_judged,
+    wait_for_proposal_state,
 )
 from tests.workflow_support.harness import Harness
 
@@ -149,7 +149,7 @@ def test_request_with_unusual_value_types_does_not_bypass_dual_control(back_offi
         with psycopg.connect(back_office.ada.url) as connection:
             row = connection.execute(give, [command, json.dumps(content)]).fetchone()
         assert row is not None
-        assert wait_until_judged(back_office.ada.url, row[0]) in {"refused", "proposed"}, content
+        assert wait_for_proposal_state(back_office.ada.url, row[0]) in {"refused", "proposed"}, content
     with psycopg.connect(back_office.owner.url) as connection:
         assert connection.execute("SELECT production FROM deployment").fetchone() == (True,)
 

@@ -226,7 +226,7 @@ def test_buyers_account_must_be_a_registered_client_account_in_that_currency(har
         choose(harness, holder="Acme\nNL91ABNA0417164300")
 
 
-def test_buyers_cannot_be_told_to_pay_an_already_registered_qr_iban(harness):
+def test_payment_instructions_refuse_an_already_registered_qr_iban(harness):
     qr_iban = "CH4431999123000889012"
     harness.execute(
         "INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)"

@@ -97,7 +97,7 @@ def test_hold_funded_during_the_backlog_waits_for_the_replay(harness):
     assert [event.type for event in harness.fire_timers("release_hold")] == ["hold.released"]
 
 
-def test_a_replayed_refunds_deadline_is_judged_from_the_start_of_the_backlog(harness):
+def test_a_replayed_refunds_deadline_is_counted_from_the_start_of_the_backlog(harness):
     shop = harness.a_shop()
     began = now(harness) - timedelta(hours=1)
     restore(harness, dict.fromkeys((ESCROW_DISPUTE, PAYMENT_BANK), began))

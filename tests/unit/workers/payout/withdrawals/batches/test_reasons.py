@@ -1,41 +1,15 @@
 """A batch leaves out a withdrawal that has its own review, or a warning that the proposal lacks."""
 
 from dataclasses import replace
-from datetime import UTC, datetime
 
 import pytest
 
+from tests.unit.workers.payout.withdrawals.review_facts import WITHOUT_WARNINGS
 from workers.payout.withdrawals.batches.decisions import Mentioned, find_reasons, find_resets
-from workers.payout.withdrawals.decisions import Limits, Usage
-from workers.payout.withdrawals.reviews.decisions import Cause, ReviewFacts, ReviewWarning
+from workers.payout.withdrawals.reviews.decisions import Cause, ReviewWarning
 
-NOW = datetime(2027, 3, 1, tzinfo=UTC)
 MONDAY = "2027-02-22 09:00:00 UTC"
 TUESDAY = "2027-02-23 09:00:00 UTC"
-FACTS = ReviewFacts(
-    amount_minor=90,
-    requested_at=NOW,
-    now=NOW,
-    stored_cause=None,
-    had_name_mismatch=False,
-    reset_requested_at=None,
-    reset_at=None,
-    is_new_after_reset=False,
-    password_replaced_at=None,
-    is_changing_password=False,
-    key_revoked_at=None,
-    is_refused=False,
-    is_removed=False,
-    is_rejection_proposed=False,
-    has_review=False,
-    is_unverified=False,
-    is_frozen=False,
-    has_debt=False,
-    seller_limits=Limits(),
-    seller_usage=Usage(),
-    shop_limits=Limits(),
-    shop_usage=Usage(),
-)
 # The proposal warned of Ann's shared account, Bob's password reset, and a key revoked on Monday.
 MENTIONED = Mentioned(sharing={"ann"}, reset={"bob"}, key_revoked_at=MONDAY)
 
@@ -49,7 +23,7 @@ MENTIONED = Mentioned(sharing={"ann"}, reset={"bob"}, key_revoked_at=MONDAY)
     ],
 )
 def test_withdrawal_stays_in_the_batch_if_the_proposal_showed_its_warning(seller_id, warning):
-    assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == set()
+    assert find_reasons(seller_id, WITHOUT_WARNINGS, [warning], MENTIONED) == set()
 
 
 @pytest.mark.parametrize(
@@ -61,29 +35,29 @@ def test_withdrawal_stays_in_the_batch_if_the_proposal_showed_its_warning(seller
     ],
 )
 def test_withdrawal_is_excluded_if_its_warning_arose_after_the_proposal(seller_id, warning):
-    assert find_reasons(seller_id, FACTS, [warning], MENTIONED) == {warning.cause}
+    assert find_reasons(seller_id, WITHOUT_WARNINGS, [warning], MENTIONED) == {warning.cause}
 
 
 def test_withdrawal_stays_in_the_batch_despite_an_unshown_shop_limit_warning():
     warning = ReviewWarning(Cause.SHOP_LIMIT)
 
-    assert find_reasons("ann", FACTS, [warning], MENTIONED) == set()
+    assert find_reasons("ann", WITHOUT_WARNINGS, [warning], MENTIONED) == set()
 
 
 def test_withdrawal_with_a_name_mismatch_is_excluded_when_a_batch_is_proposed():
     warning = ReviewWarning(Cause.NAME_MISMATCH)
 
-    assert find_reasons("ann", FACTS, [warning], mentioned=None) == {"name_mismatch"}
+    assert find_reasons("ann", WITHOUT_WARNINGS, [warning], mentioned=None) == {"name_mismatch"}
 
 
 def test_withdrawal_already_under_individual_review_is_excluded_from_the_batch():
-    facts = replace(FACTS, has_review=True)
+    facts = replace(WITHOUT_WARNINGS, has_review=True)
 
     assert find_reasons("ann", facts, [], mentioned=None) == {"review_begun"}
 
 
 def test_withdrawal_proposed_for_rejection_is_excluded_for_that_reason_alone():
-    facts = replace(FACTS, has_review=True, is_rejection_proposed=True)
+    facts = replace(WITHOUT_WARNINGS, has_review=True, is_rejection_proposed=True)
     warning = ReviewWarning(Cause.REJECTION_PROPOSED)
 
     assert find_reasons("ann", facts, [warning], mentioned=None) == {"rejection_proposed"}

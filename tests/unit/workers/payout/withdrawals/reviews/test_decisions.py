@@ -1,10 +1,11 @@
 """The stored review cause hides no other warning, and no warning expires while its withdrawal waits."""
 
 from dataclasses import MISSING, fields, replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 
+from tests.unit.workers.payout.withdrawals.review_facts import NOW, WITHOUT_WARNINGS
 from workers.payout.withdrawals.batches.decisions import find_reasons
 from workers.payout.withdrawals.decisions import Limits, Usage
 from workers.payout.withdrawals.reviews.decisions import (
@@ -16,7 +17,6 @@ from workers.payout.withdrawals.reviews.decisions import (
     find_warnings,
 )
 
-NOW = datetime(2027, 3, 1, tzinfo=UTC)
 STORED = ("per_withdrawal", "per_day", "per_hour", "name_mismatch", "account_refused", "new_after_reset")
 STORED += ("password_changed",)
 FACTS = {
@@ -35,30 +35,6 @@ FACTS = {
     "seller_limit": {"seller_limits": Limits(per_day_minor=100), "seller_usage": Usage(11)},
     "shop_limit": {"shop_limits": Limits(per_withdrawal_minor=89)},
 }
-WITHOUT_WARNINGS = ReviewFacts(
-    amount_minor=90,
-    requested_at=NOW,
-    now=NOW,
-    stored_cause=None,
-    had_name_mismatch=False,
-    reset_requested_at=None,
-    reset_at=None,
-    is_new_after_reset=False,
-    password_replaced_at=None,
-    is_changing_password=False,
-    key_revoked_at=None,
-    is_refused=False,
-    is_removed=False,
-    is_rejection_proposed=False,
-    has_review=False,
-    is_unverified=False,
-    is_frozen=False,
-    has_debt=False,
-    seller_limits=Limits(),
-    seller_usage=Usage(),
-    shop_limits=Limits(),
-    shop_usage=Usage(),
-)
 
 
 def facts(**given):
