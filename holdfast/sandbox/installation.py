@@ -34,7 +34,7 @@ from holdfast.launcher.supervisor import (
 )
 from holdfast.sandbox.command_runner import CommandRunner
 from holdfast.sandbox.day_length import remembered_day_length, settle_day_length
-from holdfast.sandbox.env_files import programs, write_env_file
+from holdfast.sandbox.env_files import programs, without_generated, write_env_file
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.logins import OPERATOR, SECOND_OPERATOR, BrokerLogins, DatabaseLogins
 from holdfast.sandbox.operators import are_authenticated, has_key, register_operators
@@ -128,17 +128,17 @@ class Installation:
 
         Args:
             folder: where all data, logs, secrets and process records go; by default `local_folder()`.
-            caller: the environment whose HOLDFAST_* variables win; by default this process's, less the URLs
-                of private servers that `. .local/env` put there.
+            caller: the environment whose HOLDFAST_* variables win; by default this process's. The
+                addresses and secrets that `. .local/env` put there are ignored.
         """
         self.folder = (folder or local_folder()).resolve()
         self.folders = Folders(self.folder / "run", self.folder / "log")
         self.env_file = self.folder / "env"
         self.second_env_file = self.folder / "second-env"
         self.owner_env_file = self.folder / "owner-env"
-        self._caller = dict(os.environ if caller is None else caller)
+        self._caller = without_generated(os.environ if caller is None else caller)
         self.schema = read_schema(self._caller)
-        # This process's environment may come from `. .local/env`; an explicit environment is used unchanged.
+        # An explicit environment may name another installation's private servers on purpose.
         self._private_folders = (self.folder, local_folder()) if caller is None else (self.folder,)
         self._services = services_in(
             self.folder,
@@ -519,11 +519,15 @@ class Installation:
         return url
 
     def _write_env_files(self) -> None:
-        write_env_file(self.env_file, self.environment())
-        write_env_file(self.owner_env_file, self.owner_environment())
+        environment = self.environment()
+        generated = {name for name, value in environment.items() if value != self._given(name)}
+        # The day's length is the user's choice, also if it is only remembered from an earlier `up`.
+        generated.discard(DAY_VARIABLE)
+        write_env_file(self.env_file, environment, generated=generated)
+        write_env_file(self.owner_env_file, self.owner_environment(), generated=generated)
         second = self.second_environment()
         if second is not None:
-            write_env_file(self.second_env_file, second)
+            write_env_file(self.second_env_file, second, generated=generated)
 
     @contextmanager
     def _alone(self) -> Iterator[None]:

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 from dotenv import dotenv_values
 
+from holdfast.sandbox.env_files import without_generated
 from holdfast.sandbox.services import is_private_url
 from holdfast.sandbox.variables import BROKER_VARIABLE, DATABASE_VARIABLE
 
@@ -16,6 +17,8 @@ _URLS = (BROKER_VARIABLE, DATABASE_VARIABLE)
 
 def remove_sandbox_variables(environment, local: Path):
     """Remove what `. .local/env` has set, except the URL of a server that the sandbox was given itself."""
+    for name in environment.keys() - without_generated(environment).keys():
+        del environment[name]
     for file in local.glob("*env"):
         if file.is_file():
             for name, value in dotenv_values(file, interpolate=False).items():

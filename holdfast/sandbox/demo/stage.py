@@ -31,6 +31,7 @@ from holdfast.sandbox.demo.clients import Sign, sign_with_ed25519, sign_with_hma
 from holdfast.sandbox.demo.errors import DemoFailed
 from holdfast.sandbox.demo.insiders import try_as_insiders
 from holdfast.sandbox.demo.scenario import Balance, DemoShop, Signing, reference_prefix
+from holdfast.sandbox.env_files import without_generated
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation, local_folder, make_folder
 from holdfast.sandbox.private_bank import BANK_ID
@@ -88,6 +89,7 @@ class Stage:
         Raises:
             DemoFailed: a configured server cannot be used for a demo.
         """
+        caller = without_generated(caller)
         self._local = local_folder()
         self._keep = keep
         self._is_kept = False
