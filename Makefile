@@ -253,7 +253,7 @@ docs: ## build the documentation site in .local/site, offline
 	@NO_MKDOCS_2_WARNING=1 $(bin)/mkdocs build --strict --quiet
 	@echo "open .local/site/index.html"
 
-contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages, permissions and the Procfile
+contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages, the index, permissions and the Procfile
 	@$(set_up) pages
 	@$(bin)/python -m tools.contract_pages
 	@$(bin)/python -m tools.client_types
@@ -261,6 +261,7 @@ contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
 	@$(bin)/python -m tools.tables_page
+	@$(bin)/python -m tools.index_page
 	@$(bin)/python -m tools.process_files
 
 migration: ## write the migration for edited views and functions: make migration NAME=new_stop
