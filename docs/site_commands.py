@@ -1,7 +1,7 @@
 """
-MkDocs hooks: the site includes the changelog, names in code stay whole, and the copy button copies commands.
+MkDocs hooks: the site includes the changelog, search prefers the guides, and names in code stay whole.
 
-Of a block that shows a terminal it copies what was typed, and not what came back.
+Of a block that shows a terminal, the copy button copies what was typed, and not what came back.
 """
 
 import posixpath
@@ -16,6 +16,9 @@ _CHANGELOG = Path(__file__).parents[1] / "CHANGELOG.md"
 # In the checkout this page only links to the changelog, which is outside of docs/.
 _CHANGELOG_PAGE = "operate/upgrade-notes.md"
 _CHANGELOG_LINK = re.compile(r"(?<=\]\()(?:\.\./)+CHANGELOG\.md")
+# These pages repeat a word far more often than the guide that answers the reader's question.
+_LOOK_UP_FOLDERS = ("reference/", "internals/")
+_LOOK_UP_BOOST = 0.2
 _CONSOLE = re.compile(r'<div class="language-console highlight"(>.*?</div>)', re.DOTALL)
 _INLINE = re.compile(r"<code>([^<]+)</code>")
 # Longer ones would not fit a phone.
@@ -25,8 +28,11 @@ _TAG = re.compile(r"<[^>]+>")
 
 
 def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:  # noqa: ANN401 - MkDocs passes further arguments
-    """Show the changelog as a page of the site, and lead other pages' links to that page."""
+    """Weight the page for search, show the changelog as a page, and lead other pages' links to that page."""
+    if page.file.src_uri.startswith(_LOOK_UP_FOLDERS):
+        page.meta["search"] = {"boost": _LOOK_UP_BOOST}
     if page.file.src_uri == _CHANGELOG_PAGE:
+        page.meta["search"] = {"exclude": True}
         return _CHANGELOG.read_text(encoding="utf-8").replace("](docs/", "](../")
     folder = posixpath.dirname(page.file.src_uri) or "."
     return _CHANGELOG_LINK.sub(posixpath.relpath(_CHANGELOG_PAGE, folder), markdown)

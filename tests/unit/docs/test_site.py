@@ -1,5 +1,6 @@
 """The documentation builds as a site, strictly, and every page has its place in it."""
 
+import json
 import os
 import re
 import subprocess
@@ -83,3 +84,21 @@ def test_every_page_has_a_place_in_the_navigation() -> None:
     placed = set(_pages(nav))
     written = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
     assert written == placed, "give each new page of docs/ a line under `nav` in mkdocs.yml"
+
+
+def search_entries(site):
+    index = json.loads((site / "search/search_index.json").read_text(encoding="utf-8"))
+    return {entry["location"]: entry for entry in index["docs"]}
+
+
+def test_search_leaves_out_the_changelog(site):
+    pages = {location.partition("#")[0] for location in search_entries(site)}
+    assert "operate/upgrade.html" in pages
+    assert "operate/upgrade-notes.html" not in pages
+
+
+def test_search_weights_reference_and_internals_below_the_guides(site):
+    entries = search_entries(site)
+    assert entries["reference/refunds.html"]["boost"] == 0.2
+    assert entries["internals/decisions.html"]["boost"] == 0.2
+    assert "boost" not in entries["shops/refunds.html"]
