@@ -523,6 +523,9 @@ class Installation:
         generated = {name for name, value in environment.items() if value != self._given(name)}
         # The day's length is the user's choice, also if it is only remembered from an earlier `up`.
         generated.discard(DAY_VARIABLE)
+        if self._services.postgres is None:
+            # The user's database outlasts `make clean`, and is unreadable without these.
+            generated -= {ENCRYPTION_KEY_VARIABLE, PEPPERS_VARIABLE}
         write_env_file(self.env_file, environment, generated=generated)
         write_env_file(self.owner_env_file, self.owner_environment(), generated=generated)
         second = self.second_environment()

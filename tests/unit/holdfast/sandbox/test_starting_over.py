@@ -67,6 +67,13 @@ def test_own_urls_given_before_clean_are_kept(folder):
     assert OWN_SERVERS.items() <= environment.items()
 
 
+@pytest.mark.parametrize("name", ["HOLDFAST_ENCRYPTION_KEY", "HOLDFAST_PASSWORD_PEPPERS"])
+def test_own_database_keeps_its_secrets_after_clean(folder, name):
+    shell = shell_after_clean(folder, OWN_SERVERS)
+    environment = Installation(folder, caller=shell).environment()
+    assert environment[name] == shell[name]
+
+
 def test_own_urls_set_after_clean_are_used(folder):
     shell = shell_after_clean(folder)
     environment = Installation(folder, caller=shell | OWN_SERVERS).environment()
