@@ -3,10 +3,10 @@ Record a release's SQL statements and reports before the next release changes th
 
     DATABASE_URL=postgresql://… .local/venv/bin/python tests/integration/changing/record_release.py FOLDER
 
-on an empty database that the release's own `holdfast migrate` made, in a checkout of the release. The folder
-is then committed, and `test_old_code_on_the_new_schema.py` replays it on every schema that follows.
-`test_filed_reports.py` requires the same reports of every later release. They are recorded in a temporary
-database beside that one, so the login must be a superuser.
+in a checkout of the release, on an empty database and without HOLDFAST_DATABASE_SCHEMA. It migrates that
+database itself. The folder is then committed, and `test_old_code_on_the_new_schema.py` replays it on every
+schema that follows. `test_filed_reports.py` requires the same reports of every later release. They are
+recorded in a temporary database beside that one, so the login must be a superuser.
 """
 
 # ruff: noqa: E402 - the folders of the tests are named before anything is imported from them
