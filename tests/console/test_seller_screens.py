@@ -331,8 +331,8 @@ def test_held_orders_and_the_statement_explain_their_figures(open_tab, url, expl
     expect(rows.filter(has_text="A-3")).to_contain_text(re.compile(r"100.00.*40.00.*3.00.*57.00"))
     for order_id, reason in (("A-4", "hold.card_too"), ("A-5", "hold.postponed")):
         for text in ("hold.after_delivery", "hold.without_delivery", reason):
-            sentence = re.compile(phone.text_pattern(text).pattern.strip("^$"))
-            expect(rows.filter(has_text=order_id)).to_contain_text(sentence)
+            pattern = re.compile(phone.text_pattern(text).pattern.strip("^$"))
+            expect(rows.filter(has_text=order_id)).to_contain_text(pattern)
     phone.check("30-held-orders")
     phone.open("/statement", "statement.title")
     for text, amount in (("totals.gross", "280.00"), ("totals.fees", "13.00"), ("totals.net", "235.00")):

@@ -97,7 +97,7 @@ def test_data_loss_on_a_promoted_standby_stops_payouts_until_two_operators_resum
     lost = orders.place("s-1", 100, _LOST)
     time.sleep(2.5)
     pair.fail_over()
-    eventually(lambda: data_loss_findings(system) != [], "doctor knows that the database forgot")
+    eventually(lambda: data_loss_findings(system) != [], "doctor reports the data loss")
     [emitted] = data_loss_findings(system)
     assert "payouts are stopped" in emitted["detail"]
     assert "recover replay" in emitted["remedy"]

@@ -61,15 +61,15 @@ def an_event(
     source: str, type_: str, data: object, *, event_id: str | None = None, active: bool = True
 ) -> InboundEvent:
     """Build an authentic event as the ingress hands it to a handler."""
-    judged = validate_data(type_, data)
+    parsed = validate_data(type_, data)
     envelope = Envelope(event_id or fresh("e"), source, type_, data)
     _, sender_id = envelope.sender
-    content = hash_of_raw(type_, data) if isinstance(judged, InvalidData) else judged.content_hash()
+    content = hash_of_raw(type_, data) if isinstance(parsed, InvalidData) else parsed.content_hash()
     return InboundEvent(
         sender_id=sender_id,
         sender_active=active,
         envelope=envelope,
-        data=judged,
+        data=parsed,
         content_hash=content,
         message=_signed(envelope),
     )

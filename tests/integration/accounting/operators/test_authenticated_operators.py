@@ -66,7 +66,7 @@ def test_dual_control_action_needs_a_proposer_and_a_different_approver(
     approved = back_office.ben("proposal", "approve", number)
     assert (approved.exit_code, approved.err) == (0, "")
     assert approved.out.startswith("clawed back 2000.00 CNY from seller")
-    assert back_office.ben("proposal", "approve", number).out == approved.out, "it is carried out once"
+    assert back_office.ben("proposal", "approve", number).out == approved.out, "it is executed once"
     [_, done] = back_office.ada("actions", "list", "--action", "claim_added", "--json").json[::-1]
     assert (done["operator"], done["database_login"], done["proposal_id"]) == (
         "ada",

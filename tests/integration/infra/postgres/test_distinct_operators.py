@@ -27,7 +27,7 @@ def test_operator_names_that_sql_treats_as_one_person_also_match_in_python(
     engine: Engine, drawn: list[tuple[str, str]]
 ) -> None:
     with engine.connect() as connection:
-        judged = connection.execute(
+        rows = connection.execute(
             text(f"""
                 SELECT {is_same_person("one", "other")} AS same, {are_different_people("one", "other")} AS two
                 FROM unnest(CAST(:ones AS text[]), CAST(:others AS text[])) WITH ORDINALITY
@@ -35,7 +35,7 @@ def test_operator_names_that_sql_treats_as_one_person_also_match_in_python(
             """),
             {"ones": [first for first, _ in drawn], "others": [other for _, other in drawn]},
         ).all()
-    for (first, other), row in zip(drawn, judged, strict=True):
+    for (first, other), row in zip(drawn, rows, strict=True):
         assert row.same is not row.two
         assert not row.same or names.is_same_person(first, other), (first, other)
 

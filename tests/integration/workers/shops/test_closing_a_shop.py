@@ -33,7 +33,7 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     early = cli(*resolve)
     assert early.exit_code == 1
     assert "until it is overdue" in early.err
-    assert cli("shop", "close", shop).exit_code == 2, "it takes two"
+    assert cli("shop", "close", shop).exit_code == 2, "it needs a second operator"
     for expected in ("new orders are rejected", "already"):
         assert expected in cli("shop", "close", shop, *BOB).out
     harness.relay()

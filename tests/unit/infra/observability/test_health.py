@@ -36,10 +36,10 @@ def test_healthy_process_is_live_and_ready(url: str) -> None:
 
 
 def test_liveness_and_readiness_are_separate_and_give_reasons(url: str, problems: Problems) -> None:
-    problems.ready = "the database is away"
+    problems.ready = "the database is down"
     assert httpx.get(url + "/livez").status_code == 200, "starting it again would not bring the database back"
     answer = httpx.get(url + "/readyz")
-    assert (answer.status_code, answer.text) == (503, "the database is away\n")
+    assert (answer.status_code, answer.text) == (503, "the database is down\n")
     problems.live = "worker thread died"
     assert httpx.get(url + "/livez").status_code == 503
 

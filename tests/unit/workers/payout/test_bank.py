@@ -115,7 +115,7 @@ UNREADABLE: dict[str, Reply] = {
     "refuses in no words of the bank's": http_reply(403, b"<html>Forbidden</html>"),
     "says the id is taken": json_reply(422, error="conflicting_duplicate", end_to_end_id="e/1"),
     **{
-        f"says {status}, which judges nothing": json_reply(status, error="later", end_to_end_id="e/1")
+        f"says {status}, which is no rejection": json_reply(status, error="later", end_to_end_id="e/1")
         for status in (408, 409, 421, 423, 425, 429, 503)
     },
     "names an amount that is no integer": json_reply(end_to_end_id="e/1", state="settled", amount=12.5),

@@ -224,7 +224,7 @@ def test_shop_payout_cannot_exceed_the_platform_balance(funded_shop: ShopWithFun
     for reference in ("p-1", "p-2"):
         assert funded_shop.proposes(ALL[source], source=source, reference=reference).exit_code == 0
     assert funded_shop.approves("p-1").exit_code == 0
-    assert funded_shop.approves("p-2").exit_code == 1, "it is judged again when it is carried out"
+    assert funded_shop.approves("p-2").exit_code == 1, "the approval checks it again"
     assert funded_shop.payable(TransferSource(source)) == 0
 
 
@@ -312,7 +312,7 @@ def test_order_released_before_its_bank_credit_reduces_the_shops_payable_fees(
     )
     order = order_data(splits={"s-3": 10_000})
     funded_shop.harness.send_orders(order_paid(funded_shop.shop, order))
-    assert funded_shop.payable(TransferSource.FEES) == 10_000, "what is protected still is in nobody's way"
+    assert funded_shop.payable(TransferSource.FEES) == 10_000, "an order on hold does not reduce them"
     funded_shop.harness.pass_protection(funded_shop.shop, str(order["order_id"]))
     funded_shop.harness.fire_timers("release_hold")
     assert funded_shop.books["fees"] == 11_000
