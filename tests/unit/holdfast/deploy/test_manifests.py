@@ -11,6 +11,7 @@ import pytest
 from holdfast.deploy.installation import CONTAINER_CA_FILE
 from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
 from infra.settings import Settings
+from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.unit.holdfast.deploy.deployment_files import (
     WRITTEN,
     Manifest,
@@ -214,3 +215,11 @@ def test_only_payout_and_approvals_pods_may_reach_the_bank_connector() -> None:
     outgoing = {name for name, pod in pods.items() if allows("egress", "to", pod, bank, port)}
     incoming = {name for name, pod in pods.items() if allows("ingress", "from", bank, pod, port)}
     assert outgoing == incoming == {"payout", "approvals"}
+
+
+def test_guide_applies_the_secrets_before_it_starts_the_migration():
+    """A pod does not wait for optional ConfigMaps, such as those of the CA and the schema's name."""
+    namespace, secrets, migration, *_ = commands_under("Deploy with Kubernetes")
+    assert "kind: Namespace" in WRITTEN[namespace.partition(" -f deploy/")[2]]
+    assert secrets.endswith("secrets/secrets.yaml")
+    assert migration.endswith("-k deploy/kubernetes/before-update")
