@@ -136,8 +136,11 @@ class Order(Subject):
         if self.is_pre_order:
             # It arrives when an ordinary order's money would have been released.
             late_days = self.shop.terms.delivery_days + self.protection_days + 0.5
+            asked_at = time.time()
             await self.postpone(late_days + 2)
-            self.shop.world.play(self, self._deliver(late_days))
+            # The promised date does not move while the shop waits for the answer, so neither do the goods.
+            waited_days = (time.time() - asked_at) / DAY_SECONDS
+            self.shop.world.play(self, self._deliver(late_days - waited_days))
         elif self.shop.terms.period_starts == "delivery" and self.rng.random() < 0.7:
             self.shop.world.play(self, self._deliver(self.rng.random()))
 
