@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.integration.command_support.client_accounts import broker_url, relay_looks
+from tests.integration.command_support.client_accounts import broker_url, record_closed_days
 from tests.integration.workers.escrow.lifecycle_support import clock, engine
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
@@ -60,7 +60,7 @@ def december(clock, set_up, harness):
     harness.release(harness.value("SELECT hold_id FROM holds"))
     buy(harness, "o-2", 5_000, "2026-12-31", opening=10_000)
     clock.set(datetime(2027, 1, 2, 10, tzinfo=UTC))
-    relay_looks(harness)
+    record_closed_days(harness)
 
 
 def run(command, holdfast, books):
