@@ -47,12 +47,12 @@ def buy(harness, order_id, amount, day, opening):
 
 
 @pytest.fixture
-def december(clock, set_up, harness):
+def december(clock, cli, harness):
     """The page's month: an order of 100.00 is released, and one of 50.00 is still held."""
     clock.set(datetime(2026, 12, 30, 10, tzinfo=UTC))
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     terms = ("--currency", "EUR", "--purpose", "clients")
-    assert set_up.approved("bank", "account", "add", "sim", ACCOUNT, *terms).exit_code == 0
+    assert cli.approved("bank", "account", "add", "sim", ACCOUNT, *terms).exit_code == 0
     execute(harness, AddShop(shop="acme", fee_bps=1_000, period_starts="payment"))
     buy(harness, "o-1", 10_000, "2026-12-30", opening=0)
     clock.set(datetime(2026, 12, 31, 10, tzinfo=UTC))
@@ -85,11 +85,11 @@ def lines_of(output):
 
 
 @pytest.mark.usefixtures("december")
-def test_closing_december_prints_the_output_that_the_page_shows(set_up, tmp_path, monkeypatch):
+def test_closing_december_prints_the_output_that_the_page_shows(cli, tmp_path, monkeypatch):
     books = Hledger(tmp_path)
     monkeypatch.chdir(tmp_path)
     commands = shown_commands()
-    printed = {command: run(command, set_up, books) for command, _ in commands}
+    printed = {command: run(command, cli, books) for command, _ in commands}
     shown = {command: output for command, output in commands if output}
     assert len(shown) == 6
     for command, output in shown.items():
