@@ -96,6 +96,9 @@ def test_closing_a_statement_publishes_it_and_republishes_its_entries(
 ) -> None:
     bank.post("/credits", [credits_of("RF-1")[0] | {"account": "A1"}])
     (line,) = collect_events(bank, inbound_queue, 1)
+    # The entry arrives before the bank has recorded the broker's confirmation. Until then it keeps its place
+    # in the bank's queue, ahead of the statement.
+    wait_until(lambda: bank.counts()["unpublished"] == 0, timeout_s=15)
     [statement] = bank.post("/statements", {"account": "A1"})["statements"]
     closed, again = collect_events(bank, inbound_queue, 2)
     assert (closed.type, closed.data) == ("bank.statement_closed", statement)
