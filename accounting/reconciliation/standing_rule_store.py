@@ -61,16 +61,30 @@ def utc_day_sql(moment: str) -> str:
     return f"CAST({moment} AT TIME ZONE 'UTC' AS date)"
 
 
-def is_unpaid_transfer_sql(p: str) -> str:
-    """
-    The payment `p` awaits its whole amount by bank transfer.
+def _is_charged_back_sql(p: str) -> str:
+    """A chargeback has made the accepted order unpaid again; as in `payments_charged_back_idx`."""
+    return f"""(coalesce({p}.funded_at, {p}.cancelled_at) IS NULL AND {p}.charged_back_at IS NOT NULL
+                AND {p}.state = 'received')"""
 
-    The alternatives are the predicates of `payments_awaited_by_buyer_idx` and `payments_charged_back_idx`.
+
+def is_unpaid_transfer_sql(p: str) -> str:
+    """The payment `p` awaits its whole amount by bank transfer. To search, use `unpaid_transfers_sql`."""
+    return f"({p}.provider IS NULL AND ({is_awaited_sql(p)} OR {_is_charged_back_sql(p)}))"
+
+
+def unpaid_transfers_sql(keys: str) -> str:
     """
-    return f"""({p}.provider IS NULL AND (
-        {is_awaited_sql(p)}
-        OR coalesce({p}.funded_at, {p}.cancelled_at) IS NULL AND {p}.charged_back_at IS NOT NULL
-           AND {p}.state = 'received'))"""
+    A subquery for the unpaid transfer orders that meet `keys`, a condition on `shop_id` and maybe `buyer_id`.
+
+    Each branch probes one partial index. Given an `OR` and no statistics, the planner would instead read all
+    accepted orders from `payments_reference_key`.
+    """
+    transfers = f"SELECT * FROM payments WHERE {keys} AND provider IS NULL"
+    return f"""(
+        {transfers} AND {is_awaited_sql("payments")}
+        UNION ALL
+        {transfers} AND {_is_charged_back_sql("payments")}
+        {FENCE})"""
 
 
 def credits_like_sql(p: str) -> str:
@@ -156,11 +170,12 @@ def buyers_orders_sql(c: str, p: str, paid_minor: str, misfit_minor: str | None 
     money in suspense that names `p`.
     """
     open_minor = open_minor_sql(c)
+    of_buyer = unpaid_transfers_sql(f"(shop_id, buyer_id) = ({p}.shop_id, {p}.buyer_id)")
     return f"""
         SELECT other.payment_id FROM (
-            SELECT o.payment_id, o.amount_minor, sum(o.amount_minor) OVER () AS total_minor FROM payments AS o
-            WHERE (o.shop_id, o.buyer_id) = ({p}.shop_id, {p}.buyer_id) AND {is_unpaid_transfer_sql("o")}
-              AND o.currency = {p}.currency AND o.payment_id <> {p}.payment_id
+            SELECT o.payment_id, o.amount_minor, sum(o.amount_minor) OVER () AS total_minor
+            FROM {of_buyer} AS o
+            WHERE o.currency = {p}.currency AND o.payment_id <> {p}.payment_id
         ) AS other, LATERAL (VALUES (other.amount_minor), (other.total_minor)) AS price (minor)
         WHERE price.minor IN ({c}.amount_minor, {open_minor}, {open_minor} - {p}.amount_minor)
            OR least(abs({paid_minor} - price.minor), abs({paid_minor} - {p}.amount_minor - price.minor))

@@ -28,7 +28,7 @@ from accounting.reconciliation.settlement_store import (
     is_replaced_sql,
     returned_in_sql,
 )
-from accounting.reconciliation.standing_rule_store import is_unpaid_transfer_sql, quoted_orders_sql
+from accounting.reconciliation.standing_rule_store import quoted_orders_sql, unpaid_transfers_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
@@ -301,8 +301,7 @@ def find_unnamed_credits(connection: Connection, entry_ids: Collection[UUID]) ->
                    (SELECT shop_id FROM collection_accounts
                     WHERE (bank_id, account_key) = (c.bank_id, {account})) AS shop_id,
                    ARRAY(SELECT v.shop_id FROM providers AS v WHERE v.statement_text IS NOT NULL AND EXISTS (
-                       SELECT FROM (SELECT * FROM payments AS o
-                                    WHERE shop_id = v.shop_id AND {is_unpaid_transfer_sql("o")} {FENCE}) AS o
+                       SELECT FROM {unpaid_transfers_sql("shop_id = v.shop_id")} AS o
                        WHERE (o.amount_minor, o.currency) = (c.amount_minor, c.currency)
                          AND o.received_at > c.booked_at - interval '30 days')) AS expected_by
             FROM ({lookup_sql("bank_credits", "*", {"credit_id": _IDS})}) AS c
