@@ -217,6 +217,7 @@ test-systemd: ## manual: follow the deploy guide to a payout under systemd, rebo
 
 test-one-machine: ## manual: install, alert, rehearse, upgrade and restore one machine, by typing its pages (as test-systemd)
 	@$(set_up) dev
+	@$(set_up) smoke
 	tools/test_machine.sh .local/machine 12
 	tools/test_machine.sh .local/machine-13 13
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_one_machine*.py
