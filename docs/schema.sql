@@ -1867,6 +1867,7 @@ CREATE TABLE public.holds (
     named_fee_minor bigint,
     postponed_until timestamp with time zone,
     postponed_by uuid[],
+    requires_delivery boolean,
     CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
     CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),

@@ -70,6 +70,8 @@ class Gate(Enum):
     RELEASE_0_10 = "0148"
     # They know none of the features that release 0.12 adds.
     RELEASE_0_12 = "0151"
+    # They know none of the features that release 0.13 adds.
+    RELEASE_0_13 = "0155"
 
     @property
     def sql(self) -> str:

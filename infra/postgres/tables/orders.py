@@ -204,6 +204,8 @@ holds = Table(
     moment("postponed_until", nullable=True),
     # The last 20 events that reported such a date, newest first: `postponement.accepted` or `.ended`.
     Column("postponed_by", ARRAY(Uuid), nullable=True),
+    # Whether the release needs a delivery, even after the deadline.
+    Column("requires_delivery", Boolean, nullable=True),
     CheckConstraint(
         "CASE WHEN starts_at_funding THEN funding = 'confirmed' AND delivery_days IS NULL"
         " ELSE period_started_at IS NULL END",
