@@ -62,6 +62,14 @@ send_test_alert() {
     done
 }
 
+# For an installation that exists. A new one is refused.
+warn_of_email_alone() {
+    if can_lose_emails && grep -qsx "WEBHOOK_ADDRESS=''" "$alerts_file"; then
+        echo "Warning: alerts go only by email, which can be lost unnoticed on Debian $debian_version." \
+            "Set ALERT_WEBHOOK_URL in $settings_file, and run install." >&2
+    fi
+}
+
 # Replacing its command would silently end that Prometheus's own alerts.
 refuse_other_prometheus() {
     local package

@@ -8,6 +8,7 @@ commit_file=$config_dir/commit
 deploy_dir=/opt/holdfast/deploy
 storage=/mnt/backup
 profile=/var/lib/holdfast-bank/profile.toml
+caddy_override_file=/etc/systemd/system/caddy.service.d/holdfast.conf
 # Not in the backup: a restored machine must not inherit the progress of the old one.
 progress_root=/var/lib/holdfast-machine
 progress_dir=$progress_root/$verb
@@ -367,6 +368,12 @@ write_shell_profile() {
 install_units() {
     "$venv/bin/holdfast" deploy write $deploy_dir --env-dir $config_dir --backup-to "$storage" --force >/dev/null
     cp $deploy_dir/systemd/holdfast* /etc/systemd/system/
+    write_file $caddy_override_file 644 <<'END'
+# Written by holdfast-machine. Debian's unit leaves a crashed Caddy down, which stops shops and releases.
+[Service]
+Restart=always
+RestartSec=3
+END
     systemctl daemon-reload
 }
 

@@ -92,6 +92,9 @@ require_settings() {
 
 require_installation_settings() {
     local operators operator user_id
+    if can_lose_emails && [ -z "$ALERT_WEBHOOK_URL" ]; then
+        bad_setting ALERT_WEBHOOK_URL "must be set on Debian $debian_version, where an alert by email can be lost unnoticed"
+    fi
     [[ $DOMAIN =~ ^([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)+[a-z][a-z0-9-]*$ ]] || bad_setting DOMAIN "must be a domain name in lower case"
     refuse_example DOMAIN
     read -ra operators <<< "$OPERATORS"

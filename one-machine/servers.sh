@@ -140,13 +140,14 @@ start_alerts() {
         echo "$withheld" >&2
         echo "Warning: the heartbeat service has got no request. The machine tries again every five minutes." >&2
     fi
+    warn_of_email_alone
 }
 
 # This is the last step, so that no update holds apt's lock or restarts a server during an earlier one.
 enable_security_updates() {
     install_packages unattended-upgrades
     write_file "$updates_file" 644 <<'END'
-// Written by holdfast-machine. Reboot by hand when /run/reboot-required exists.
+// Written by holdfast-machine. Reboot by hand each month, and when /run/reboot-required exists.
 APT::Periodic::Update-Package-Lists "1";
 APT::Periodic::Unattended-Upgrade "1";
 Unattended-Upgrade::Automatic-Reboot "false";

@@ -21,6 +21,9 @@ select_system() {
     cluster_unit=postgresql@$postgres_version-main
 }
 
+# Debian 12's Alertmanager counts an email as delivered even if the relay rejects it after receiving the text.
+can_lose_emails() { [ "$debian_version" = 12 ]; }
+
 # find_debian_version POSTGRES_VERSION: prints nothing if no supported system has it.
 find_debian_version() {
     local version

@@ -31,6 +31,7 @@ main() {
     check_installation
     echo "$("$venv/bin/holdfast" --version) runs, from commit $commit. Open shells keep the old release, so log in again."
     has_alerts || echo "This script has set up no alerts here. To get them, see \"One machine\" in docs/operate/upgrade.md."
+    warn_of_email_alone
 }
 
 upgrade_to() {

@@ -319,8 +319,11 @@ def check_fetching(shell):
 
 
 def check_protocol_and_updates(shell):
-    """Caddy offers only HTTP/1.1, and Debian installs its updates without rebooting."""
+    """Caddy returns after a crash and offers only HTTP/1.1. Debian installs its updates without rebooting."""
     machine = shell.machine
+    crashed = machine.run("systemctl show -P MainPID caddy").strip()
+    machine.run("systemctl kill --signal=KILL caddy")
+    machine.wait_for(f"test ! -e /proc/{crashed} && curl -fsS https://escrow.{DOMAIN}/v1/keys")
     ask_for_http_2 = f"curl -fsS --http2 -o /dev/null -w '%{{http_version}}' https://escrow.{DOMAIN}/v1/keys"
     assert machine.run(ask_for_http_2) == "1.1"
     assert machine.run("ss -Hlun 'sport = :443'") == ""

@@ -15,6 +15,17 @@ EXAMPLE = (CHECKOUT / "examples/banks/by-hand.toml").read_text()
 EXAMPLE_IBAN = "DE02120300000000202051"
 IBAN_AT_THE_EXAMPLES_BANK = "DE78120300001234567890"
 IBAN_AT_ANOTHER_BANK = "DE02370501980001802057"
+WEBHOOK = "http://127.0.0.1:8099/alerts"
+EMAIL_SETTINGS = """
+DOMAIN=shop.test
+OPERATORS=ada ben
+HEARTBEAT_URL=http://127.0.0.1:8099/heartbeat
+ALERT_EMAIL_TO=on-call@shop.test
+ALERT_EMAIL_FROM=holdfast@shop.test
+SMTP_RELAY=127.0.0.1:587
+SMTP_USER=holdfast
+SMTP_PASSWORD=secret
+"""
 # A test is not root, and must change nothing outside its folder.
 _SANDBOX = """
 os_release=$PWD/os-release
@@ -24,6 +35,9 @@ storage=$PWD/storage
 profile=$PWD/profile.toml
 broker_users_file=$PWD/users.json
 updates_file=$PWD/updates.conf
+caddy_override_file=$PWD/caddy.conf
+alerts_file=$PWD/alerts.env
+settings_file=$PWD/machine.conf
 progress_root=$PWD/progress
 progress_dir=$progress_root/$verb
 write_file() { cat > "$1"; }
@@ -151,6 +165,47 @@ def test_broker_admin_password_is_passed_by_temporary_file_not_as_an_argument(fu
 def test_caddy_serves_only_http_1(functions):
     caddyfile = functions.call("DOMAIN=shop.test; print_caddyfile").stdout
     assert re.findall(r"protocols (.*)", caddyfile) == ["h1"]
+
+
+@pytest.mark.parametrize("verb", ["install", "upgrade", "restore"])
+def test_installing_the_units_has_systemd_restart_a_crashed_caddy(functions, verb):
+    (functions.folder / "bin").mkdir()
+    (functions.folder / "bin/holdfast").symlink_to("/bin/true")
+    reload = "systemctl() { [ $1 != daemon-reload ] || cat caddy.conf; }"
+    loaded = functions.call(f"venv=$PWD; cp() {{ :; }}; {reload}; install_units", verb).stdout
+    assert "\n[Service]\nRestart=always\n" in loaded
+    assert "    install_units\n" in (SCRIPTS / f"{verb}.sh").read_text()
+
+
+@pytest.mark.parametrize(
+    ("debian", "webhook", "is_refused"), [("12", "", True), ("12", WEBHOOK, False), ("13", "", False)]
+)
+def test_new_installation_on_debian_12_requires_the_webhook(functions, debian, webhook, is_refused):
+    functions.use_system("debian", debian)
+    (functions.folder / "machine.conf").write_text(f"{EMAIL_SETTINGS}ALERT_WEBHOOK_URL={webhook}\n")
+    empty_machine = "require_suitable_machine() { :; }; has_database_data() { false; }"
+    done = functions.call(f"{empty_machine}; install_machine")
+    assert ("ALERT_WEBHOOK_URL" in done.stderr) is is_refused
+    # The next check, which ends the run before it changes anything.
+    assert ("profile.toml" in done.stderr) is not is_refused
+
+
+@pytest.mark.parametrize(
+    ("debian", "address", "is_warned"), [("12", "", True), ("12", "127.0.0.1:8099", False), ("13", "", False)]
+)
+@pytest.mark.parametrize("verb", ["upgrade", "restore"])
+def test_email_alone_on_debian_12_gets_only_a_warning(functions, verb, debian, address, is_warned):
+    function = {"upgrade": "main", "restore": "start_alerts"}[verb]
+    functions.use_system("debian", debian)
+    (functions.folder / "alerts.env").write_text(f"WEBHOOK_ADDRESS='{address}'\n")
+    other_steps = (
+        "require_running_installation clone_commit runs_commit start_api_check check_installation"
+        " set_up_alerts set_up_monthly_rehearsal send_test_alert journalctl"
+    )
+    left_out = "".join(f"{step}() {{ :; }}; " for step in other_steps.split())
+    done = functions.call(f"{left_out}venv=$PWD; {function}", verb)
+    assert done.returncode == 0
+    assert ("ALERT_WEBHOOK_URL" in done.stderr) is is_warned
 
 
 def test_security_updates_are_installed_without_a_reboot(functions):
