@@ -46,8 +46,6 @@ FOLDER = LOCAL / "bench" / f"run-{os.getpid()}"
 KEPT_LOGS = LOCAL / "log" / "bench"
 DATABASE_LOG = FOLDER / "postgres" / "server.log"
 REAL_DAYS = {DAY_VARIABLE: "86400"}
-# Those of `holdfast shop create`, which older commits lack.
-_RECOMMENDED_TERMS = ("--period-starts", "funding", "--accept-overpayments", "--unpaid-days", "14")
 # Expected whenever credits arrive after the protection period.
 _EXPECTED_WARNING = "holds_await_credit"
 _POLL_SECONDS = 0.05
@@ -189,7 +187,7 @@ def _start(installation: Installation) -> StartUp:
 def add_shop(installation: Installation, shop: str, reference_prefix: str, *terms: str) -> None:
     """Add a shop with the recommended terms, the shortest protection period, and these further `terms`."""
     terms += ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", reference_prefix)
-    installation.run_command("shop", "add", shop, *_RECOMMENDED_TERMS, *terms)
+    installation.run_command("shop", "create", shop, "--terms-only", "--period-starts", "funding", *terms)
 
 
 def _register_shop(installation: Installation, *terms: str) -> Ed25519PrivateKey:

@@ -52,7 +52,7 @@ def measure_paydays(*, sizes: Sequence[int]) -> list[Payday]:
 
 def offer_schedules(holdfast: Holdfast) -> None:
     holdfast.installation.run_command("shop", "page", "enable", SHOP, "--name", "Bench")
-    holdfast.installation.run_command("shop", "add", SHOP, "--scheduled-payouts")
+    holdfast.installation.run_command("shop", "update", SHOP, "--scheduled-payouts")
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from uuid import uuid4
 
-from installed import running_holdfast
+from installed import add_shop, running_holdfast
 from measuring import MeasurementFailed
 from sqlalchemy import Engine, text
 
@@ -64,7 +64,7 @@ def measure_webhook_backlog(*, events: int) -> WebhookBacklog:
     with _Endpoint(("127.0.0.1", 0), _Handler) as endpoint, running_holdfast() as holdfast:
         threading.Thread(target=endpoint.serve_forever, daemon=True).start()
         owner, command = holdfast.owner, holdfast.installation.run_command
-        command("shop", "add", _SHOP, "--reference-prefix", "HOOKED")
+        add_shop(holdfast.installation, _SHOP, "HOOKED")
         command("shop", "webhook", "set", _SHOP, "--url", f"http://127.0.0.1:{endpoint.server_port}/")
         pid = read_json_object(holdfast.installation.folders.state)["processes"]["webhooks.1"]["pid"]
         _emit(owner)

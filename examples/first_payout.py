@@ -1,4 +1,4 @@
-"""Takes one order to its payout through the queues. Run it once, after `holdfast shop create acme`."""
+"""Takes one order to its payout through the queues. Run it once, after the README's `shop create`."""
 # ruff: noqa: INP001, S607, T201 - a script on its own
 
 import subprocess

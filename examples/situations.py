@@ -5,7 +5,7 @@ Run common shop scenarios in the sandbox and print the resulting events.
 
     HOLDFAST_PROTECTION_DAY_SECONDS=3 make up
     . .local/env
-    holdfast shop create acme --protection-days 3
+    holdfast shop create acme --period-starts funding --protection-days 3
     python examples/situations.py acme                # all of them, or name some: `acme paid refund`
 
 Nobody else may read the shop's queue meanwhile. What each event means is in docs/shops/test.md.

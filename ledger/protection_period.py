@@ -5,6 +5,8 @@ from enum import StrEnum
 
 # The most that a shop's --postpone-days can be.
 MAX_POSTPONE_DAYS = 730
+# Those of a new shop whose period starts at delivery.
+DEFAULT_POSTPONE_DAYS = 60
 
 
 class PeriodStart(StrEnum):

@@ -16,7 +16,7 @@ def effect_of(command: str) -> str:
 
 
 def title_of(command: str, effect: Effect | None) -> str:
-    """Return what a request asks for. `shop add` both registers a shop and changes its terms."""
+    """Return what a request asks for. A stored `shop add` registers a shop or changes its terms."""
     title = _button(command) or current_name(command)
     if command == "shop add" and effect:
         is_new = any(action["action"] == "shop_added" for action in effect)

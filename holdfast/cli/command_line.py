@@ -3,10 +3,11 @@
 import re
 from collections.abc import Callable
 from copy import copy
-from typing import Any, Final, TypeVar
+from enum import EnumType
+from typing import Any, Final, TypeGuard, TypeVar
 
 import typer
-from typer.core import TyperCommand, TyperGroup
+from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from accounting.amounts import BareDecimal
 from holdfast.cli.aliases import OPTION_ALIASES
@@ -68,6 +69,9 @@ class HoldfastCommand(TyperCommand):
                 endings = (word[-3:] for word in line)
                 currency = next((ending for ending in endings if ending in CURRENCY_DIGITS), "EUR")
                 error.message = str(BareDecimal(bare.whole, bare.fraction, currency))
+            elif not error.message and _is_choice(error.param):
+                # It is missing, and the names of its choices do not tell which one fits.
+                error.message = error.param.help or ""
             raise
 
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401 - as above
@@ -101,6 +105,10 @@ def use_shared_classes(app: typer.Typer) -> None:
         group.cls = HoldfastGroup
         if group.typer_instance is not None:
             use_shared_classes(group.typer_instance)
+
+
+def _is_choice(parameter: Any) -> TypeGuard[TyperOption]:  # noqa: ANN401 - as above
+    return isinstance(parameter, TyperOption) and isinstance(parameter.type_descriptor.annotation, EnumType)
 
 
 def _for_help(command: Any, ctx: Any) -> Any:  # noqa: ANN401 - as above

@@ -57,7 +57,6 @@ def add_command(
     runner: Callable[..., int] | None = None,
     groups: Mapping[str, Collection[str]] | None = None,
     show_defaults: bool = True,
-    hidden: bool = False,
 ) -> None:
     """
     Register an operator command as CLI subcommand `word`, with an option or argument for each field.
@@ -92,7 +91,7 @@ def add_command(
     parameters.append(_keyword("json", JsonOption, False))
     invoke.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     invoke.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
-    app.command(word, help=inspect.cleandoc(kind.__doc__ or ""), hidden=hidden)(invoke)
+    app.command(word, help=inspect.cleandoc(kind.__doc__ or ""))(invoke)
 
 
 def run(

@@ -24,6 +24,7 @@ from tests.cluster.steady_shop import SteadyShop
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.outsider import fresh
+from tests.workflow_support.plain_shops import PLAIN
 from tests.workflow_support.system import Terminal
 
 _ORDERS_PER_SECOND = 3
@@ -141,7 +142,7 @@ class _Run:
         began = time.time()
         earlier_outages = self._deployment.count_outages()
         shop = fresh("shop")
-        _holdfast(self._ada, "shop", "add", shop, "--protection-days", "5", "--why", description)
+        _holdfast(self._ada, "shop", "create", *PLAIN, shop, "--protection-days", "5", "--why", description)
         proposal = _holdfast(self._ada, "shop", "close", shop, "--why", description)["proposal"]
         inject(self._faults)
         self._deployment.database.wait_until_healthy()

@@ -69,7 +69,7 @@ def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) ->
     """Commission pays the provider's 1.00 and a credit of 0.50 for B; A alone bears the chargeback."""
     shop = site.shop
     cart = Cart(site)
-    site.run("shop", "add", shop.id, "--credit-limit", f"10.00 {cart.currency}")
+    site.run("shop", "update", shop.id, "--credit-limit", f"10.00 {cart.currency}")
     begin()
     cart.place()
     cart.settle("payment", 10_000, fee=100)

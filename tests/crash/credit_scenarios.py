@@ -74,7 +74,7 @@ def the_shop_bears_a_small_shortage(site: Site, begin: Begin) -> None:
     shop = site.shop
     seller = fresh("s")
     order = order_data(splits={seller: 10_000})
-    site.run("shop", "add", shop.id, "--tolerance", "5", "--currency", "CNY", "--operator", "ada")
+    site.run("shop", "update", shop.id, "--tolerance", "5", "--currency", "CNY", "--operator", "ada")
     begin()
     shop.send_event("order.paid", order)
     shop.wait_for_event("order.held", order_id=order["order_id"])
@@ -93,7 +93,7 @@ def standing_rules_return_a_surplus_and_cancel_an_order(site: Site, begin: Begin
         order_data(splits={fresh("s"): amount}) | {"currency": "CHF"} for amount in (10_000, 7_000)
     )
     rules = ("--accept-overpayments", "--return-after-days=1", "--unpaid-days=1")
-    site.run("shop", "add", shop.id, *rules, "--return-limit=100.00 CHF", "--operator", "ada")
+    site.run("shop", "update", shop.id, *rules, "--return-limit=100.00 CHF", "--operator", "ada")
     begin()
     lines = _credited(site, overpaid, 10_500)
     shop.send_event("order.paid", overpaid)
@@ -110,7 +110,7 @@ def standing_rules_return_a_surplus_and_cancel_an_order(site: Site, begin: Begin
     site.wait_until_idle()
     _assert_returned_once(site, lines)
     off = ("--no-accept-overpayments", "--return-after-days=0", "--unpaid-days=0")
-    site.run("shop", "add", shop.id, *off, "--operator", "ada")
+    site.run("shop", "update", shop.id, *off, "--operator", "ada")
 
 
 def a_providers_settlement_funds_an_order(site: Site, begin: Begin) -> None:

@@ -19,6 +19,7 @@ from holdfast.sandbox.ports import choose_ports
 from holdfast.sandbox.services import services_in, start_services
 from holdfast_client import generate_key
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.plain_shops import PLAIN
 from tests.workflow_support.system import CHECKOUT, System, sql
 
 ORDERS = int(os.environ.get("WEBSHOP_ORDERS", "50"))
@@ -57,7 +58,7 @@ class Webshop:
         self._processes = {}
         leaving.callback(lambda: [self.kill(name) for name in self._processes])
         terms = ("--protection-days", "3", "--fee-bps", "1000", "--unpaid-days", "0")
-        system.holdfast("shop", "add", "acme", *terms, "--reference-prefix", "ACME")
+        system.holdfast("shop", "create", *PLAIN, "acme", *terms, "--reference-prefix", "ACME")
         public = generate_key(folder / "acme.key")
         system.holdfast("shop", "key", "add", "acme", "--scope", "orders", "--ed25519", public)
         file = {"shop": "acme", "broker_url": system.broker_url, "reference_prefix": "ACME"}

@@ -64,7 +64,7 @@ _OURS = {
     "nano /etc/holdfast/fetch-acme-stripe.key": "echo rk_live_1 > /etc/holdfast/fetch-acme-stripe.key",
     "--format stripe --since": "--format stripe --url http://127.0.0.1:8099 --since",
     # With the short day, an order would expire within minutes.
-    "--postpone-days 60": "--postpone-days 60 --unpaid-days 0",
+    "--period-starts delivery": "--period-starts delivery --unpaid-days 0",
 }
 _OURS_FOR_0_10 = {
     "git clone": "git clone --branch previous",

@@ -8,7 +8,7 @@ FIXED_SEED = 1
 FIXED_ORDERS = 80
 
 EXCLUDED_OPTIONS = {
-    "shop add": {
+    "shop update": {
         "--reference-prefix": "every shop has one",
         "--collection-account": "it only replaces the prefix in finding a credit's shop",
         "--bank": "it belongs to --collection-account",

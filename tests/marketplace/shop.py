@@ -42,7 +42,10 @@ class Shop(Subject):
         world = self.world
         set_up = self.world.operators.set_up
         self.note(str(self.terms))
-        await set_up("shop", "add", self.id, f"--reference-prefix={self.prefix}", *self.terms.shop_options())
+        # The drawn terms name only what is on.
+        off = ("--no-accept-overpayments", "--unpaid-days=0", "--postpone-days=0")
+        terms = (f"--reference-prefix={self.prefix}", *off, *self.terms.shop_options())
+        await set_up("shop", "create", self.id, "--terms-only", *terms)
         if options := self.terms.seller_options():
             await set_up("seller", "limits", self.id, "--currency=EUR", *options)
         await set_up("shop", "page", "enable", self.id, "--name=Market")

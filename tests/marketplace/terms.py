@@ -21,7 +21,7 @@ _DEALT = {
 class Terms:
     """Amounts are in cents; 0 leaves a term off."""
 
-    # `holdfast shop add`
+    # `holdfast shop create`
     protection_days: int = 3
     fee_bps: int = 1000
     funding: str = "confirmed"

@@ -194,7 +194,7 @@ class Site:
     def rebuild_broker(self):
         self.broker.is_lost()
         self.system.holdfast("topology", "apply")
-        self.system.holdfast("shop", "add", self.shop.id, "--protection-days", "3")
+        self.system.holdfast("shop", "update", self.shop.id, "--protection-days", "3")
         self.shop.reconnect()
         self.shop.received.clear()
 

@@ -155,7 +155,9 @@ class Site:
 def open_for_business(site, bank_key):
     key = outsider.Ed25519Key()
     url = site.servers.broker_url
-    site.prepare(f"holdfast shop create acme --broker-url {url} --ed25519 {key.public}")
+    site.prepare(
+        f"holdfast shop create acme --period-starts funding --broker-url {url} --ed25519 {key.public}"
+    )
     for command in commands_under("Add the bank")[1:3]:
         site.prepare(command.replace('"$BANK_PUBLIC_KEY"', bank_key))
     site.prepare("holdfast provider add acme-cards --shop acme --format generic")

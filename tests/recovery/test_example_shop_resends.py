@@ -31,6 +31,7 @@ def create_shop(system, api, folder):
         "shop",
         "create",
         "acme",
+        "--period-starts=funding",
         "--ed25519",
         public_key,
         "--api-url",

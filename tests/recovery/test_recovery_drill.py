@@ -81,7 +81,7 @@ def start_again(system: System, shop: Shop) -> None:
     """Pause payouts, give the broker its queues back, and start every process."""
     system.holdfast("payouts", "pause", "--why", "restored to an earlier moment")
     system.holdfast("topology", "apply")
-    system.holdfast("shop", "add", shop.id, "--protection-days", "3")
+    system.holdfast("shop", "update", shop.id, "--protection-days", "3")
     shop.reconnect()
     for process in system.processes.values():
         process.start()

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 
 from holdfast_client import Client, Consumer, Publisher, generate_key
 from tests.workflow_support.outsider import TIMEOUT_SECONDS
+from tests.workflow_support.plain_shops import PLAIN
 
 ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
 
@@ -25,7 +26,7 @@ class Shop:
         self.holdfast_keys = folder / "holdfast-keys.json"
         self.holdfast_keys.write_text(system.holdfast("keys", "public", "--json"))
         terms = ("--protection-days", "3", "--funding", "announced", "--reference-prefix", self.id)
-        system.holdfast("shop", "add", self.id, *terms)
+        system.holdfast("shop", "create", *PLAIN, self.id, *terms)
         self.add_key("--ed25519", generate_key(folder / f"{self.id}.key"))
 
     def add_key(self, *how):

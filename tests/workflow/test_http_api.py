@@ -109,7 +109,7 @@ def test_credit_rejected_as_over_limit_needs_a_new_idempotency_key_to_succeed(sy
     clawback = ("--shop", signer.id, "--seller", seller, "--amount", *amount, "--why", "x")
     system.holdfast_json("clawback", "add", *clawback, "--second-operator", "ben")
     assert problem(shop.ask("credit.requested", credit, key), 422)["reason"] == "over_limit"
-    system.holdfast_json("shop", "add", signer.id, "--credit-limit", *amount)
+    system.holdfast_json("shop", "update", signer.id, "--credit-limit", *amount)
     assert problem(shop.ask("credit.requested", credit, key), 422)["reason"] == "over_limit"
     assert answer(shop.ask("credit.requested", credit), "credit.accepted")["amount"] == 5
 

@@ -12,6 +12,7 @@ import pytest
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from tests.workflow_support.http_api import add_api_key, an_http_shop, running_api
+from tests.workflow_support.plain_shops import PLAIN
 from tests.workflow_support.system import CHECKOUT, Process
 from tests.workflow_support.webhook_receiver import a_secret
 
@@ -63,7 +64,7 @@ def test_the_typescript_shop_compiles_strictly_and_goes_from_order_to_payout(sys
     port = choose_ports(tmp_path / "ports.json", ["shop"])["shop"]
     secret.write_text(a_secret())
     terms = ("--protection-days", "3", "--period-starts", "funding", "--fee-bps", "250")
-    system.holdfast("shop", "add", shop, *terms, "--reference-prefix", shop.upper())
+    system.holdfast("shop", "create", *PLAIN, shop, *terms, "--reference-prefix", shop.upper())
     endpoint = ("--url", f"http://127.0.0.1:{port}/", "--secret-file", str(secret))
     system.holdfast("shop", "webhook", "set", shop, *endpoint)
     printed = run(

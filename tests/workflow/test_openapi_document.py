@@ -16,6 +16,7 @@ from schemas.inbound import INBOUND
 from schemas.outgoing import OUTGOING
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import an_http_shop, running_api
+from tests.workflow_support.plain_shops import PLAIN
 
 PROGRAMS = Path(sys.executable).parent
 DIRECT = {"PATH": f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}", "NO_PROXY": "*"}
@@ -125,7 +126,7 @@ def test_documented_examples_pay_dispute_and_refund_an_order_with_curl(system, a
             run("curl", "--silent", "--fail-with-body", *options, api.url + path, folder=tmp_path)
         )
 
-    system.holdfast("shop", "add", "acme", "--protection-days", "7", "--reference-prefix", "ACME")
+    system.holdfast("shop", "create", *PLAIN, "acme", "--protection-days", "7", "--reference-prefix", "ACME")
     printed = system.holdfast("shop", "api-key", "add", "acme", "--scope", "orders", "--scope", "sellers")
     authorized = ("--header", f"Authorization: Bearer {re.search(r'hf_acme_[A-Za-z0-9_-]+', printed)[0]}")
     paths = curl("/v1/openapi.json")["paths"]

@@ -129,7 +129,7 @@ def test_forked_worker_uses_a_publisher_that_its_parent_is_using(shop, api):
 
 
 def test_python_examples_in_client_readme_and_scheduled_payouts_guide_run(system, shop, api):
-    system.holdfast("shop", "add", shop.id, "--scheduled-payouts")
+    system.holdfast("shop", "update", shop.id, "--scheduled-payouts")
     page_key = generate_key(shop.folder / "page.key")
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)
     blocks = python_blocks(README) + python_blocks(CHECKOUT / "docs/shops/scheduled-payouts.md")

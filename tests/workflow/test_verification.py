@@ -18,7 +18,7 @@ VERDICT = "seller.verification_changed"
 def test_seller_can_withdraw_only_while_verified(system, tmp_path):
     with ExitStack() as leaving:
         shop = Shop(system, tmp_path, leaving)
-        system.holdfast("shop", "add", shop.id, "--verification", "required")
+        system.holdfast("shop", "update", shop.id, "--verification", "required")
         public = generate_key(tmp_path / "compliance.key")
         system.holdfast("shop", "key", "add", shop.id, "--scope", "compliance", "--ed25519", public)
         client = shop.client()

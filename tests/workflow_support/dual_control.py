@@ -15,6 +15,10 @@ def _overrides(kind, method):
     return getattr(kind, method) is not getattr(BaseCommand, method)
 
 
+# Only their stored proposals are still executed.
+RETIRED = {"shop add", "shop onboard"}
+
+
 def two_operator_commands():
     """Return their names, each with the audit's list that it belongs in."""
     found = {}

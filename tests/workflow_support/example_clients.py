@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.workflow_support.outsider import TIMEOUT_SECONDS
+from tests.workflow_support.plain_shops import PLAIN
 from tests.workflow_support.system import System
 
 PASSWORD = "correct horse battery"
@@ -31,7 +32,7 @@ class Client:
             "the key that is there serves again"
         )
         terms = ("--protection-days", "3", "--funding", "announced", "--reference-prefix", self.shop)
-        system.holdfast("shop", "add", self.shop, *terms)
+        system.holdfast("shop", "create", *PLAIN, self.shop, *terms)
         scopes = ("--scope", "orders", "--scope", "sellers")
         system.holdfast("shop", "key", "add", self.shop, *scopes, "--ed25519", public)
 

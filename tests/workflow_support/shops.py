@@ -8,12 +8,12 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
 from tests.workflow_support.events import bank_credited, bank_debited, fresh, order_data, order_paid
 from workers.query.records.status import find_order_statuses
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 
 def start_periods_at_delivery(harness, shop_id):
     """A period starts at delivery or after 30 days, which the shop can postpone by 180."""
-    execute(harness, AddShop(shop=shop_id, period_starts="delivery", postpone_days=180))
+    execute(harness, UpdateShop(shop=shop_id, period_starts="delivery", postpone_days=180))
 
 
 class HandlerShop:

@@ -28,6 +28,7 @@ from tests.workflow_support.canaries import plant, record_leaks, seen_in
 from tests.workflow_support.child_processes import Child, start_process
 from tests.workflow_support.outsider import Ed25519Key, HmacKey, Key, Shop, fresh
 from tests.workflow_support.passkeys import ORIGIN
+from tests.workflow_support.plain_shops import PLAIN
 from tests.workflow_support.schemas import in_schema, schema_variable
 from tests.workflow_support.shortcuts import cheap_verifier
 
@@ -241,7 +242,15 @@ class System:
         shop_id = fresh("shop")
         prefix = f"S{shop_id.rpartition('-')[2]}/"
         self.holdfast(
-            "shop", "add", shop_id, "--protection-days", str(days), "--reference-prefix", prefix, *terms
+            "shop",
+            "create",
+            *PLAIN,
+            shop_id,
+            "--protection-days",
+            str(days),
+            "--reference-prefix",
+            prefix,
+            *terms,
         )
         key: Key
         if scheme == "v1a":

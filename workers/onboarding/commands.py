@@ -1,22 +1,23 @@
-"""The operator commands that register a new shop with its key and its way of receiving events."""
+"""The operator command that registers a new shop with its key and its way of receiving events."""
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Annotated, Final, cast
+from typing import Annotated, ClassVar, Final, cast
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, Field, ValidationInfo, model_validator
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Content
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
+from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
 from infra.settings import Environment
 from ledger.ids import ShopId
-from ledger.protection_period import PeriodStart
+from ledger.protection_period import DEFAULT_POSTPONE_DAYS, PeriodStart
 from schemas.provider_settled import ReportFormat
 from workers.payment.settlements.commands import AddProvider
 from workers.shops.collection.commands import PrefixOption
@@ -24,7 +25,7 @@ from workers.shops.collection.store import lock_ownership
 from workers.shops.keys.commands import AddShopApiKey, AddShopKey, Scope
 from workers.shops.pages.commands import EnablePage
 from workers.shops.store import is_shop
-from workers.shops.terms.commands import MAX_RULE_DAYS, AddShop
+from workers.shops.terms.commands import MAX_RULE_DAYS, SetTerms
 from workers.shops.terms.store import Terms, lock_terms
 from workers.webhooks.commands import SetWebhook, read_secret
 from workers.webhooks.decisions import check_url
@@ -69,27 +70,70 @@ _PERIOD_STARTS: Final = {
 }
 # So much of a shop's id fits into the names of its provider and its page.
 _MAX_NAME_LENGTH: Final = 58
+CONNECTION_OPTIONS: Final = (
+    "ed25519", "scope", "http", "api_url", "page_url", "webhook_url", "facts_only",
+    "webhook_secret_file", "broker_url", "out",
+)  # fmt: skip
 
 
-class OnboardShop(AddShop):
+class CreateShop(SetTerms):
     """
-    Register a new shop with its terms, key and webhook in one proposal, and write a file to give to the shop.
+    Register a shop (a marketplace) with the recommended terms, and write the file that its client needs.
 
-    The shop makes its own key, and sends you the public half. It uses the HTTP API, or AMQP if you give
-    --broker-url. An HTTP shop without --webhook-url polls the feed of events. For AMQP, a second file holds
-    the shop's broker user, which RabbitMQ's administrator imports.
+    On a local installation it needs only --period-starts: it makes the shop's keys, enables its seller page,
+    and adds the card provider SHOP-cards. In production the shop makes its own key, and you give the public
+    half with --ed25519. That shop uses HTTP, or AMQP if you give --broker-url.
     """
 
     policy = Policy(
-        "shop onboard",
+        "shop create",
         Approval.TWO_IN_PRODUCTION,
         area=Area.SETTINGS,
         uses=Resource.DATABASE | Resource.BROKER | Resource.VAULT,
     )
-    example = "acme --reference-prefix ACME --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
-    button = "register the shop and its key"
+    example = "acme --period-starts delivery"
+    button = "register the shop"
+    form = Form(
+        "Add a shop",
+        "An empty field gets the recommended term. Holdfast tells shops' incoming transfers apart by their"
+        " reference prefix or collection account. Add the shop's key afterwards, on its page.",
+        labels={"prefix": "Reference prefix", "account": "Collection account"},
+        omit=("grace_days", "terms_only", *CONNECTION_OPTIONS),
+    )
+    stored_defaults: ClassVar[Content] = {"period_starts": PeriodStart.FUNDING}
+    """What a request of 0.12.0 or earlier means by an option that it leaves out."""
 
-    ed25519: Annotated[str, _PUBLIC_KEY]
+    prefix: Annotated[
+        PrefixOption,
+        Option(
+            "--reference-prefix",
+            metavar="P",
+            help="The prefix of the shop's payment references.",
+            show_default="from the shop's id",
+        ),
+    ] = None
+    period_starts: Annotated[
+        PeriodStart,
+        Option(
+            help="When the buyer's protection period starts: `delivery` for parcels and other goods that come"
+            " later; `funding` for what the buyer gets on paying, such as a download; `payment` only with"
+            " --funding announced."
+        ),
+    ]
+    accept_overpayments: Annotated[
+        bool | None,
+        Option(
+            "--accept-overpayments/--no-accept-overpayments",
+            help="Let a larger transfer, or several that add up, fund their order.",
+            show_default="yes",
+        ),
+    ] = True
+    unpaid_days: Annotated[
+        int,
+        Field(ge=0, le=MAX_RULE_DAYS),
+        Option(help="Days after which an unpaid transfer order is cancelled; 0 is never."),
+    ] = 14
+    ed25519: Annotated[str | None, _PUBLIC_KEY] = None
     scope: Annotated[
         tuple[Scope, ...],
         Option(help="What the key may send; repeatable.", show_default="orders and sellers"),
@@ -125,6 +169,22 @@ class OnboardShop(AddShop):
         str | None,
         Option(metavar="FILE", help="Where to write the shop's file.", show_default="SHOP.holdfast.json"),
     ] = None
+    http: Annotated[bool, Option(help="Use only HTTP, and keep the shop's event queue empty.")] = False
+    terms_only: Annotated[
+        bool, Option(help="Register only the terms: add no key, choose no prefix and write no file.")
+    ] = False
+    generated_key: str | None = None
+    """No option: the public half of the signing key that the CLI made. `ed25519` is then the API key's."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _add_defaults(cls, options: Content, info: ValidationInfo) -> Content:
+        """Make a new request state its --postpone-days, since a stored one without them means 0."""
+        if info.context is not None and info.context.is_stored:
+            return {**cls.stored_defaults, **options}
+        if options.get("period_starts") == PeriodStart.DELIVERY:
+            return {"postpone_days": DEFAULT_POSTPONE_DAYS, **options}
+        return options
 
     @property
     def scopes(self) -> tuple[Scope, ...]:
@@ -132,10 +192,15 @@ class OnboardShop(AddShop):
 
     @property
     def uses_amqp(self) -> bool:
-        return self.broker_url is not None
+        return self.broker_url is not None or not (
+            self.generated_key is None or self.http or self.webhook_url
+        )
 
     def _key(self) -> Command:
-        kind = AddShopApiKey if self.broker_url is None else AddShopKey
+        is_signing_key = (
+            self.broker_url is not None and self.ed25519 is not None and self.generated_key is None
+        )
+        kind = AddShopKey if is_signing_key else AddShopApiKey
         return kind(shop=self.shop, scope=self.scopes, ed25519=self.ed25519)
 
     def _delivery(self) -> list[Command]:
@@ -155,6 +220,10 @@ class OnboardShop(AddShop):
 
     def check(self) -> None:
         super().check()
+        if self.terms_only and (given := [name for name in CONNECTION_OPTIONS if getattr(self, name)]):
+            raise BadUsage(f"--terms-only sets up no connection: omit it, or --{given[0].replace('_', '-')}")
+        if self.http and self.broker_url is not None:
+            raise BadUsage("a shop uses either AMQP or HTTP: give --broker-url or --http")
         if self.broker_url is not None and self.webhook_url:
             raise BadUsage("a shop's events come by either AMQP or HTTP: give --broker-url or --webhook-url")
         if self.webhook_secret_file is not None and self.webhook_url is None:
@@ -174,82 +243,6 @@ class OnboardShop(AddShop):
         others = (part.required_approval(context) for part in (self._key(), *self._delivery()))
         return super().required_approval(context) or next(filter(None, others), None)
 
-    def execute(self, context: Context) -> Result:
-        lock_ownership(context.connection)
-        if is_shop(context.connection, self.shop):
-            raise already_registered(self.shop)
-        terms = super().execute(context)
-        key = self._key().execute(context)
-        delivery = [part.execute(context) for part in self._delivery()]
-        results = (terms, key, *delivery)
-        return Result(
-            {
-                **cast("dict[str, object]", terms.data),
-                "key": key.data,
-                "webhook": delivery[0].data if delivery else None,
-            },
-            [str(result.text) for result in results],
-            # The webhook's warning is about existing clients, and a new shop has none.
-            warning=terms.warning,
-        )
-
-
-class CreateShop(OnboardShop):
-    """
-    Register a shop (a marketplace) with the recommended terms, and write the file that its client needs.
-
-    On a local installation it needs no option: it makes the shop's keys, enables its seller page, and adds
-    the card provider SHOP-cards. In production the shop makes its own key, and you give the public half with
-    --ed25519. That shop uses HTTP, or AMQP if you give --broker-url.
-    """
-
-    policy = replace(OnboardShop.policy, name="shop create")
-    example = "acme"
-
-    prefix: Annotated[
-        PrefixOption,
-        Option(
-            "--reference-prefix",
-            metavar="P",
-            help="The prefix of the shop's payment references.",
-            show_default="from the shop's id",
-        ),
-    ] = None
-    period_starts: Annotated[
-        PeriodStart, Option(help="When the protection period starts; `payment` is the order's report.")
-    ] = PeriodStart.FUNDING
-    accept_overpayments: Annotated[
-        bool,
-        Option(
-            "--accept-overpayments/--no-accept-overpayments",
-            help="Let a larger transfer, or several that add up, fund their order.",
-            show_default="yes",
-        ),
-    ] = True
-    unpaid_days: Annotated[
-        int,
-        Field(ge=0, le=MAX_RULE_DAYS),
-        Option(help="Days after which an unpaid transfer order is cancelled; 0 is never."),
-    ] = 14
-    ed25519: Annotated[str | None, _PUBLIC_KEY] = None  # type: ignore[assignment]
-    http: Annotated[bool, Option(help="Use only HTTP, and keep the shop's event queue empty.")] = False
-    generated_key: str | None = None
-    """No option: the public half of the signing key that the CLI made. `ed25519` is then the API key's."""
-
-    @property
-    def uses_amqp(self) -> bool:
-        return super().uses_amqp or not (self.generated_key is None or self.http or self.webhook_url)
-
-    def check(self) -> None:
-        super().check()
-        if self.http and self.broker_url is not None:
-            raise BadUsage("a shop uses either AMQP or HTTP: give --broker-url or --http")
-
-    def _key(self) -> Command:
-        if self.ed25519 is not None and self.generated_key is None:
-            return super()._key()
-        return AddShopApiKey(shop=self.shop, scope=self.scopes, ed25519=self.ed25519)
-
     def _local_parts(self, context: Context) -> list[Command]:
         if self.generated_key is None:
             return []
@@ -268,12 +261,26 @@ class CreateShop(OnboardShop):
         return any(isinstance(part, EnablePage) for part in self._local_parts(context))
 
     def execute(self, context: Context) -> Result:
-        result = super().execute(context)
-        local = [str(part.execute(context).text) for part in self._local_parts(context)]
-        registered, *others = cast("list[str]", result.text)
+        lock_ownership(context.connection)
+        if is_shop(context.connection, self.shop):
+            raise already_registered(self.shop)
+        registered = super().execute(context)
         terms = cast("Terms", lock_terms(context.connection, self.shop))
-        return replace(
-            result, text=[registered, *(f"  {line}" for line in self._explain(terms)), *others, *local]
+        lines = [str(registered.text), *(f"  {line}" for line in self._explain(terms))]
+        if self.ed25519 is None:
+            return replace(registered, text=lines)
+        key = self._key().execute(context)
+        delivery = [part.execute(context) for part in self._delivery()]
+        local = [part.execute(context) for part in self._local_parts(context)]
+        return Result(
+            {
+                **cast("dict[str, object]", registered.data),
+                "key": key.data,
+                "webhook": delivery[0].data if delivery else None,
+            },
+            [*lines, *(str(result.text) for result in (key, *delivery, *local))],
+            # The webhook's warning is about existing clients, and a new shop has none.
+            warning=registered.warning,
         )
 
     def _explain(self, terms: Terms) -> Iterator[str]:

@@ -109,8 +109,8 @@ CONDITIONAL: Final = {
 }
 # These always need an approver, whatever the rest of their command does.
 _WITH_OPTION: Final = {
-    "shop add --verification off": "verification_ended",
-    "shop add --no-require-passkey": "passkey_requirement_ended",
+    "shop update --verification off": "verification_ended",
+    "shop update --no-require-passkey": "passkey_requirement_ended",
 }
 # The maker's action and the checker's.
 TWO_CALLS: Final = {

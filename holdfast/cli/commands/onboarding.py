@@ -1,5 +1,5 @@
 """
-`holdfast shop create` and `onboard`: propose a new shop, and write the file that the shop is given.
+`holdfast shop create`: proposes a new shop, and writes the file that the shop is given.
 
 Secrets are generated here, because `approvals` stores its output. They reach the disk before the request is
 submitted, and a second run reuses them, so an approved proposal never has a secret that nobody knows.
@@ -32,7 +32,7 @@ from infra.rabbitmq.access import shop_user, user_definitions
 from infra.settings import Environment as Stage
 from infra.settings import read_schema
 from ledger.references import MAX_DERIVING_PREFIX_LENGTH, is_prefix
-from workers.onboarding.commands import CreateShop, OnboardShop, already_registered, own_key_required
+from workers.onboarding.commands import CreateShop, already_registered, own_key_required
 from workers.shops.collection.store import find_overlapping_prefix
 from workers.shops.store import is_shop
 
@@ -41,24 +41,27 @@ _MAX_FILE_BYTES = 64 * 1024
 _SECRETS = ("webhook_secret", "api_key", "signing_key")
 
 
-def onboard(command: OnboardShop, *, operator: str | None, second_operator: str | None, json: bool) -> int:
+def onboard(command: CreateShop, *, operator: str | None, second_operator: str | None, json: bool) -> int:
     """Write the files, and submit the command. A refusal by `approvals` removes the files that are new."""
+    if command.terms_only:
+        # A request without a key means the same.
+        command = command.model_copy(update={"terms_only": False})
+        return run(command, operator=operator, second_operator=second_operator, json=json)
     path = Path(command.out or f"{command.shop}.holdfast.json")
     environment = Environment(Resource.DATABASE)
     with environment.reading() as connection:
         if is_shop(connection, command.shop):
             raise already_registered(command.shop)
         keys = find_own_public_keys(connection)["keys"]
-        if isinstance(command, CreateShop):
-            in_production = environment.settings.environment is Stage.PRODUCTION or is_production(connection)
-            if in_production and command.ed25519 is None:
-                raise own_key_required(command.shop)
-            command = command.model_copy(
-                update={"prefix": command.prefix or _choose_prefix(connection, command.shop)}
-            )
+        in_production = environment.settings.environment is Stage.PRODUCTION or is_production(connection)
+        if in_production and command.ed25519 is None:
+            raise own_key_required(command.shop)
+        command = command.model_copy(
+            update={"prefix": command.prefix or _choose_prefix(connection, command.shop)}
+        )
     earlier = _read_earlier(path, command.shop, keys)
     local: dict[str, str] = {}
-    if isinstance(command, CreateShop) and command.ed25519 is None:
+    if command.ed25519 is None:
         command, local = _set_up_locally(command, earlier)
     secret = None
     if command.webhook_url is not None:
@@ -180,7 +183,7 @@ def _refuse_to_lose_secrets(path: Path, earlier: dict[str, Any], content: dict[s
         )
 
 
-def _broker_user(command: OnboardShop, earlier_url: str | None) -> tuple[str | None, object]:
+def _broker_user(command: CreateShop, earlier_url: str | None) -> tuple[str | None, object]:
     """Return an AMQP shop's URL with its password, and the definitions that create its user."""
     if command.broker_url is None:
         return None, None

@@ -38,7 +38,7 @@ from workers.escrow.carry_over.balance_files import BadBalanceFile, read_balance
 from workers.escrow.carry_over.commands import CarryOverBalances
 from workers.escrow.carry_over.review import check_list
 from workers.escrow.holds.exposure_store import find_exposed
-from workers.onboarding.commands import CreateShop, OnboardShop
+from workers.onboarding.commands import CONNECTION_OPTIONS, CreateShop
 from workers.payment.settlements.commands import BookDeposit
 from workers.payout.withdrawals.limit_commands import ChangeShopLimits
 from workers.query.shops.balances import (
@@ -53,7 +53,7 @@ from workers.shops.keys.commands import AddShopKey, ExpireShopKey, RevokeShopKey
 from workers.shops.pages.commands import DisablePage, EnablePage
 from workers.shops.remaining_store import find_remaining, find_shop_debts
 from workers.shops.store import is_shop
-from workers.shops.terms.commands import AddShop, UpdateShop
+from workers.shops.terms.commands import UpdateShop
 
 _OPTION_GROUPS = {
     "Protection period": (
@@ -68,10 +68,7 @@ _OPTION_GROUPS = {
         "prefix", "account", "bank", "grace_days", "tolerance", "accept_overpayments",
         "return_after_days", "return_limit", "unpaid_days",
     ),
-    "Connection": (
-        "ed25519", "scope", "http", "api_url", "page_url", "webhook_url", "facts_only",
-        "webhook_secret_file", "broker_url", "out",
-    ),
+    "Connection": (*CONNECTION_OPTIONS, "terms_only"),
 }  # fmt: skip
 
 app = typer.Typer(help="Manage shops: terms, keys, limits, payouts and closure.", no_args_is_help=True)
@@ -90,8 +87,6 @@ app.add_typer(webhook_app, name="webhook")
 app.add_typer(page_app, name="page")
 add_command(app, "create", CreateShop, runner=onboard, groups=_OPTION_GROUPS)
 add_command(app, "update", UpdateShop, groups=_OPTION_GROUPS, show_defaults=False)
-add_command(app, "onboard", OnboardShop, runner=onboard, groups=_OPTION_GROUPS, hidden=True)
-add_command(app, "add", AddShop, groups=_OPTION_GROUPS, hidden=True)
 app.command("list")(list_shops)
 add_command(app, "suspend", SuspendShop)
 add_command(app, "resume", ResumeShop)

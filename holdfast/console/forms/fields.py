@@ -99,6 +99,9 @@ def derive_fields(command: type[BaseCommand], labels: Mapping[str, str]) -> list
     """Return a field for each option, the reason last; `labels` replaces the default labels, by option."""
     found = []
     for option, info in sorted(command.model_fields.items(), key=lambda item: item[0] == "why"):
+        # A field without any declaration is no option.
+        if not info.metadata:
+            continue
         kind, choices = _kind_of(info.annotation)
         name = "entry" if option == "line" and "bank" in command.model_fields else option
         hint = _HINTS.get(option) or reword(_SHELL_ONLY.sub("", _spelling(info).help), command, labels)
@@ -125,6 +128,7 @@ def reword(text: str, command: type[BaseCommand], labels: Mapping[str, str]) -> 
     by_spelling = {
         spelling: _label(option, labels)
         for option, info in command.model_fields.items()
+        if info.metadata
         for names in getattr(_spelling(info), "names", ()) or [f"--{option.replace('_', '-')}"]
         for spelling in names.split("/")
     }

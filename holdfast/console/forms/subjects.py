@@ -65,7 +65,7 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
         bank = values.get("bank", "")
         account = values.get("account", "")
         subject.currency = form_figures.find_account_currency(connection, bank, account) or ""
-    if command == "shop add" and (terms := form_figures.find_terms(connection, shop)):
+    if command == "shop update" and (terms := form_figures.find_terms(connection, shop)):
         subject.facts.append(
             ("Terms now", " · ".join(": ".join(pair) for pair in as_pairs(format_rates(terms))))
         )

@@ -54,6 +54,8 @@ _LONGEST_DAY_SECONDS = 10
 _CONNECT_SECONDS = 5
 _RESTART_SECONDS = 30.0
 _POLL_SECONDS = 0.05
+# The demo adds the keys itself, and its days are too short for a deadline to pay.
+_PLAIN_SHOP = ("--terms-only", "--no-accept-overpayments", "--unpaid-days", "0")
 _SECRET_BYTES = 32
 
 _SCHEMA_VARIABLE = "HOLDFAST_DATABASE_SCHEMA"
@@ -197,8 +199,8 @@ class Stage:
         self._registered.append(shop.shop_id)
         terms = ("--protection-days", str(shop.protection_days), "--funding", shop.funding.value)
         prefix = ("--reference-prefix", reference_prefix(shop.shop_id))
-        start = ("--period-starts", "funding") if shop.funding is Funding.CONFIRMED else ()
-        command("shop", "add", shop.shop_id, *terms, *start, *prefix)
+        start = ("--period-starts", "funding" if shop.funding is Funding.CONFIRMED else "payment")
+        command("shop", "create", shop.shop_id, *_PLAIN_SHOP, *terms, *start, *prefix)
         self._broker_urls[shop.shop_id] = self._installation.shop_broker_url(shop.shop_id)
         scopes = ("--scope", "orders", "--scope", "sellers")
         if shop.signing is Signing.HMAC:
@@ -217,7 +219,9 @@ class Stage:
         command = self._installation.run_command
         self._registered.append(shop_id)
         terms = ("--protection-days", "3", "--period-starts", "funding")
-        command("shop", "add", shop_id, *terms, "--reference-prefix", reference_prefix(shop_id))
+        command(
+            "shop", "create", shop_id, *_PLAIN_SHOP, *terms, "--reference-prefix", reference_prefix(shop_id)
+        )
         key = json.loads(
             command("shop", "api-key", "add", shop_id, "--scope", "orders", "--scope", "sellers", "--json")
         )

@@ -41,6 +41,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.links import add_link, enable_page
+from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.races import wait_for_autovacuum
 from tests.workflow_support.schedules import a_run, allow_schedules
 from tests.workflow_support.shop_costs import allow_costs
@@ -69,7 +70,6 @@ from workers.payout.withdrawals.seller_payout_commands import (
 )
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 from workers.relay.days import Days
-from workers.shops.terms.commands import AddShop
 from workers.webhooks.store import Endpoint, write_endpoint
 
 
@@ -166,7 +166,7 @@ def _a_shop_that_moves_in(harness: Harness) -> None:
 def _an_overpayment_that_a_rule_accepts(harness: Harness) -> None:
     shop = fresh("shop")
     order = order_data(splits={"s-1": 1_000})
-    execute(harness, AddShop(shop=shop, accept_overpayments=True))
+    execute(harness, create_plain_shop(shop, accept_overpayments=True))
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, amount=1_050)))
     harness.fire_timers("match_credits")

@@ -19,8 +19,8 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.hledger import Hledger
+from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.system import CHECKOUT
-from workers.shops.terms.commands import AddShop
 
 __all__ = ["broker_url", "clock", "engine"]
 
@@ -53,7 +53,7 @@ def december(clock, cli, harness):
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
     terms = ("--currency", "EUR", "--purpose", "clients")
     assert cli.approved("bank", "account", "add", "sim", ACCOUNT, *terms).exit_code == 0
-    execute(harness, AddShop(shop="acme", fee_bps=1_000, period_starts="payment"))
+    execute(harness, create_plain_shop("acme", fee_bps=1_000, period_starts="payment"))
     buy(harness, "o-1", 10_000, "2026-12-30", opening=0)
     clock.set(datetime(2026, 12, 31, 10, tzinfo=UTC))
     harness.pass_protection("acme", "o-1")

@@ -6,6 +6,7 @@ from typing import Any
 from accounting.actions.policy import Approval
 from holdfast.approvals.catalogue import all_policies
 from holdfast.command_names import current_name
+from tests.workflow_support.dual_control import RETIRED
 from tools.commands_page import ROLES_PAGE, commands, with_roles, with_table
 
 PAGE = Path(__file__).parents[3] / "docs/reference/commands.md"
@@ -26,9 +27,8 @@ WITHOUT_JSON = {
 
 
 COMMANDS = dict(commands())
-HIDDEN = {"shop add", "shop onboard"}
 BY_CURRENT_NAME = {
-    current_name(name): policy for name, policy in all_policies().items() if name not in HIDDEN
+    current_name(name): policy for name, policy in all_policies().items() if name not in RETIRED
 }
 
 

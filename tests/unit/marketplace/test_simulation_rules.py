@@ -48,7 +48,7 @@ def test_simulation_imports_no_business_logic_or_database_code(path):
 
 
 @pytest.mark.parametrize(
-    ("command", "options_of"), [("shop add", Terms.shop_options), ("seller limits", Terms.seller_options)]
+    ("command", "options_of"), [("shop update", Terms.shop_options), ("seller limits", Terms.seller_options)]
 )
 def test_every_shop_option_is_simulated_or_explicitly_excluded(command, options_of):
     group, word = command.split()

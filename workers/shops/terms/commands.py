@@ -2,7 +2,7 @@
 
 from dataclasses import asdict, replace
 from enum import Enum
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, Final
 
 from pydantic import Field
 
@@ -21,7 +21,7 @@ from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
 from ledger.platform_balance import CostLimits
-from ledger.protection_period import MAX_POSTPONE_DAYS, PeriodStart
+from ledger.protection_period import DEFAULT_POSTPONE_DAYS, MAX_POSTPONE_DAYS, PeriodStart
 from schemas.fields import MAX_PROTECTION_DAYS, MIN_PROTECTION_DAYS
 from workers.escrow.holds.decisions import Funding
 from workers.escrow.holds.store import mark_unbacked
@@ -41,7 +41,7 @@ from workers.shops.terms.passkeys import set_passkey_term
 from workers.shops.terms.store import Terms
 from workers.shops.terms.verification import Requirement, set_requirement
 
-# The defaults of `shop add`, which must not change; `shop create` overrides some.
+# What a new shop's request leaves out. Stored proposals rely on these: change a default in `CreateShop`.
 _DEFAULT_TERMS: Final = Terms(protection_days=MAX_PROTECTION_DAYS, funding=Funding.CONFIRMED.value, fee_bps=0)
 _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
@@ -63,39 +63,8 @@ _LOWERING_OPTIONS: Final = frozenset(
 )
 
 
-class AddShop(Command):
-    """
-    Register a shop (a marketplace) and create its event queue, or change a shop's terms.
-
-    For an existing shop, only the given options change, and money already in escrow keeps its terms. Holdfast
-    tells shops' incoming transfers apart by --reference-prefix or --collection-account. In production, at
-    most one shop may have neither.
-    """
-
-    policy = Policy(
-        "shop add",
-        Approval.TWO_IN_PRODUCTION,
-        area=Area.SETTINGS,
-        uses=Resource.DATABASE | Resource.BROKER,
-        remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit`,"
-        " `--return-limit` or `--refund-days`, or to stop scheduled payouts; always two for"
-        " `--verification off` or `--no-require-passkey`",
-    )
-    example = "acme --protection-days 5 --period-starts funding --fee-bps 250 --reference-prefix ACME"
-    button = "set the shop's terms"
-    form = Form(
-        "Add a shop",
-        "Start the period at funding or delivery, so that a late transfer is protected too. Holdfast tells"
-        " shops' incoming transfers apart by their reference prefix or collection account.",
-        labels={"prefix": "Reference prefix", "account": "Collection account"},
-        omit=("grace_days",),
-    )
-    terms_form: ClassVar[Form] = Form(
-        "Change a shop's terms",
-        "An empty field keeps its value, and money already in escrow keeps its terms.",
-        name="shop-terms",
-        omit=("prefix", "account", "bank", "grace_days"),
-    )
+class SetTerms(Command):
+    """The options of a shop's terms, and how `shop create` and `shop update` store them."""
 
     shop: fields.ShopArgument
     protection_days: Annotated[
@@ -150,7 +119,6 @@ class AddShop(Command):
         Option(
             help="Start the protection period when the shop reports the order (payment), when the buyer's"
             " transfer arrives (funding), or at delivery.",
-            show_default="payment",
         ),
     ] = None
     delivery_days: Annotated[
@@ -167,7 +135,7 @@ class AddShop(Command):
         Option(
             help="With --period-starts delivery: days beyond --delivery-days to which the shop may postpone a"
             " delivery, also of money that is already in escrow.",
-            show_default="0",
+            show_default=str(DEFAULT_POSTPONE_DAYS),
         ),
     ] = None
     refund_days: Annotated[
@@ -317,8 +285,6 @@ class AddShop(Command):
             requirements.append(set_passkey_term(context, self.shop, is_required=self.require_passkey))
             required |= {"require_passkey": self.require_passkey}
         warnings += self._warn_without_page(context)
-        if before is None and self.period_starts is None:
-            warnings.append(_warn_of_early_period(self.shop, terms))
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
         described = _describe(terms)
@@ -444,7 +410,7 @@ class AddShop(Command):
         return None
 
 
-class UpdateShop(AddShop):
+class UpdateShop(SetTerms):
     """
     Change a shop's terms.
 
@@ -452,9 +418,23 @@ class UpdateShop(AddShop):
     is added to those that the shop has.
     """
 
-    policy = replace(AddShop.policy, name="shop update")
+    policy = Policy(
+        "shop update",
+        Approval.TWO_IN_PRODUCTION,
+        area=Area.SETTINGS,
+        uses=Resource.DATABASE | Resource.BROKER,
+        remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit`,"
+        " `--return-limit` or `--refund-days`, or to stop scheduled payouts; always two for"
+        " `--verification off` or `--no-require-passkey`",
+    )
     example = "acme --protection-days 5 --fee-bps 250"
     button = "change the shop's terms"
+    form = Form(
+        "Change a shop's terms",
+        "An empty field keeps its value, and money already in escrow keeps its terms.",
+        name="shop-terms",
+        omit=("prefix", "account", "bank", "grace_days"),
+    )
 
     def prepare(self, session: CommandSession) -> None:
         # A mistyped id must not get a queue.
@@ -466,15 +446,6 @@ class UpdateShop(AddShop):
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         return super().execute(context)
-
-
-def _warn_of_early_period(shop: str, terms: Terms) -> str:
-    start = f"`holdfast shop update {shop} --period-starts funding`"
-    return (
-        "the protection period starts when an order is reported, so a buyer whose transfer is late gets no"
-        f" time to object. To start it when the money arrives, run {start}"
-        + (" with --funding confirmed" if terms.funding == Funding.ANNOUNCED else "")
-    )
 
 
 def _check_terms(context: Context, terms: Terms, known: Terms) -> None:

@@ -16,6 +16,7 @@ from tests.integration.command_support.proven import claim, wait_for_proposal_st
 from tests.integration.command_support.recorded_messages import a_message, record, rows
 from tests.workflow_support.events import DESTINATION, fresh
 from tests.workflow_support.harness import database_engine
+from tests.workflow_support.plain_shops import PLAIN
 from workers.payout.pauses.store import find_frozen
 
 # These tests register their own operators, and enforce logins themselves.
@@ -30,7 +31,7 @@ def test_in_production_one_operator_can_lower_but_not_raise_risk_limits(back_off
     assert back_office.ada("operator", "production", "on", *WHY).exit_code == 0
 
     def change(*options, currency="CNY"):
-        ran = back_office.ada("shop", "add", shop, *options, "--currency", currency, *WHY, "--json")
+        ran = back_office.ada("shop", "update", shop, *options, "--currency", currency, *WHY, "--json")
         assert ran.exit_code == 0, ran.err
         return ran.json.get("proposal")
 
@@ -62,7 +63,9 @@ def test_in_production_one_operator_can_lower_but_not_raise_risk_limits(back_off
     assert change("--return-limit", "201") is not None
     assert change("--return-limit", "0", "--accept-overpayments") is not None
     assert change("--return-limit", "0") is None
-    new_shop = back_office.ada("shop", "add", fresh("new"), "--exposure", "0", "--currency", "CNY", "--json")
+    new_shop = back_office.ada(
+        "shop", "create", *PLAIN, fresh("new"), "--exposure", "0", "--currency", "CNY", "--json"
+    )
     assert new_shop.exit_code or new_shop.json["state"] == "proposed"
 
 

@@ -23,6 +23,7 @@ from tests.integration.command_support.proven import (
     wait_for_proposal_state,
 )
 from tests.workflow_support.harness import Harness
+from tests.workflow_support.plain_shops import PLAIN
 
 # These tests register their own operators, and enforce logins themselves.
 pytestmark = pytest.mark.typed_names
@@ -164,7 +165,7 @@ def test_in_production_only_raising_a_limit_needs_an_approver(back_office: Staff
     raised = back_office.ada(*limit, "--per-day", "1001", "--json")
     assert raised.json["state"] == "proposed"
     assert back_office.ada(*limit, "--clear", "--json").json["state"] == "proposed"
-    ghost = ("shop", "add", "ghost", "--funding", "announced", "--reference-prefix", "GHOST")
+    ghost = ("shop", "create", *PLAIN, "ghost", "--funding", "announced", "--reference-prefix", "GHOST")
     assert back_office.ada(*ghost, "--json").json["state"] == "proposed"
     shown = back_office.ben("proposal", "approve", str(raised.json["proposal"]), "--json")
     assert shown.json["limits"]["CNY"]["per_day"] == 1001
@@ -247,7 +248,7 @@ def test_second_operator_option_warns_and_approves_nothing(back_office: Staff, h
 
 
 def test_operator_name_must_match_the_database_login(back_office: Staff) -> None:
-    add = ("shop", "add", "acme", "--reference-prefix", "ACME", "--period-starts", "payment")
+    add = ("shop", "create", *PLAIN, "acme", "--reference-prefix", "ACME", "--period-starts", "payment")
     assert back_office.ada(*add, "--operator", "ben").exit_code == 2
     added = back_office.ada(*add, "--operator", "ADA")
     assert (added.exit_code, added.err) == (0, "")

@@ -56,7 +56,7 @@ from workers.payout.sellers.commands import FreezeSeller
 from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
 from workers.payout.transfers.store import ShopPayout
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 CASES = {}
 EVIDENCE = ("--paid", "--evidence", "a letter")
@@ -477,7 +477,7 @@ def an_unpaid_order(world):
 
 @case("order end-postponement")
 def a_postponed_order(world):
-    execute(world.harness, AddShop(shop=world.shop, period_starts="delivery", postpone_days=90))
+    execute(world.harness, UpdateShop(shop=world.shop, period_starts="delivery", postpone_days=90))
     order = world.paid_order()
     deliver_by = datetime.now(UTC) + timedelta(days=60)
     world.harness.send_buyer_requests(order_postponed(world.shop, order, deliver_by))
@@ -552,12 +552,6 @@ def a_locked_seller(world):
     return world.shop, seller
 
 
-@case("shop add")
-def a_new_shop(world):
-    assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
-    return fresh("shop"), "--reference-prefix", a_code()
-
-
 @case("shop close")
 def a_shop(world):
     return (world.shop,)
@@ -590,11 +584,12 @@ def new_terms(world):
     return world.shop, "--fee-bps", "123"
 
 
-@case("shop create", "shop onboard")
+@case("shop create")
 def a_new_shop_with_a_key(world):
     assert world.staff.run(world.staff.ada, "topology", "apply").exit_code == 0
     out = world.staff.folder / f"{world.shop}.json"
-    return fresh("shop"), "--reference-prefix", a_code(), "--ed25519", a_public_key(), "--out", out
+    terms = ("--period-starts", "delivery", "--reference-prefix", a_code())
+    return fresh("shop"), *terms, "--ed25519", a_public_key(), "--out", out
 
 
 @case("shop page enable")

@@ -11,7 +11,7 @@ from holdfast.approvals.catalogue import all_commands
 from tests.integration.command_support.lost_transfers import ListingBank
 from tests.integration.holdfast.approvals.cases import CASES, World
 from tests.integration.holdfast.console.office import text_of
-from tests.workflow_support.dual_control import two_operator_commands
+from tests.workflow_support.dual_control import RETIRED, two_operator_commands
 from workers.recovery import restore_reconciliation
 
 WHY = ("--why", "ticket 1")
@@ -20,15 +20,14 @@ EFFECT_ACTIONS = audit.ALWAYS | audit.IN_PRODUCTION | audit.CONDITIONAL
 EFFECT_ACTIONS |= {name: checker for name, (_, checker) in audit.TWO_CALLS.items()}
 # They name no existing record, so their dry run is all there is to check.
 SELF_EXPLANATORY = {"actions accept", "bound set", "keys rotate", "operator production", "provider add"}
-SELF_EXPLANATORY |= {"shop add"}
 # Proposals lapse, and are approved in the console, in the same way for all commands, except those that are
 # approved by a second command.
-LAPSING_IN_CI = {"claim add", "shop add", *audit.TWO_CALLS}
+LAPSING_IN_CI = {"claim add", "shop update", *audit.TWO_CALLS}
 
 
 @pytest.fixture(scope="module")
 def environment(environment, broker_url):
-    """`shop add` declares the shop's queue."""
+    """`shop create` declares the shop's queue."""
     return environment | {"HOLDFAST_BROKER_URL": broker_url}
 
 
@@ -86,7 +85,7 @@ def lapsed_proposals(staff, case, first, command):
 
 
 def test_every_dual_control_command_has_a_test_case():
-    missing = sorted(two_operator_commands().keys() ^ CASES.keys())
+    missing = sorted((two_operator_commands().keys() - RETIRED) ^ CASES.keys())
     assert not missing, f"add a row to tests/integration/holdfast/approvals/cases.py, or remove it: {missing}"
 
 

@@ -1,4 +1,4 @@
-"""`holdfast shop onboard` is one proposal, needs none of the installation's secrets, and prints none."""
+"""`holdfast shop create` is one proposal, needs none of the installation's secrets, and prints none."""
 
 import base64
 import hashlib
@@ -48,7 +48,14 @@ class NewShop:
         self.staff = staff
         self.id = fresh("shop")
         self.prefix = a_code()
-        self.command = ("shop", "onboard", self.id, "--reference-prefix", self.prefix)
+        self.command = (
+            "shop",
+            "create",
+            self.id,
+            "--period-starts=delivery",
+            "--reference-prefix",
+            self.prefix,
+        )
         self.command += ("--ed25519", a_public_key())
         self.file = Path(f"{self.id}.holdfast.json")
 
@@ -214,7 +221,7 @@ def test_secret_encrypted_for_one_command_is_refused_by_another(staff, shop, mon
                 )
             return me.wait(number)
 
-    assert "encrypted under a key" in request("shop onboard").complained
+    assert "encrypted under a key" in request("shop create").complained
     assert "encrypted under a key" in request("shop webhook set", 9).complained
     assert request("shop webhook set").state == "proposed"
 
@@ -230,12 +237,18 @@ def test_proposal_under_an_expired_encryption_key_is_refused_and_replaceable(sta
 
 
 def test_production_takes_no_keys_that_an_operator_generated(staff, shop, monkeypatch):
-    ran = staff.run(staff.ada, "shop", "create", shop.id, "--http")
+    ran = staff.run(staff.ada, "shop", "create", shop.id, "--period-starts=funding", "--http")
     assert ran.exit_code == 2
     assert "no operator may hold" in ran.err
     assert not shop.file.exists()
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", staff.ada.url)
-    local = CreateShop(shop=shop.id, prefix=shop.prefix, ed25519=a_public_key(), generated_key=a_public_key())
+    local = CreateShop(
+        shop=shop.id,
+        period_starts="funding",
+        prefix=shop.prefix,
+        ed25519=a_public_key(),
+        generated_key=a_public_key(),
+    )
     with connected() as me:
         assert "no operator may hold" in me.wait(me.submit(local)).complained
     assert shop.rows("shops") == []

@@ -36,7 +36,7 @@ def test_ending_the_passkey_requirement_needs_two_operators_even_outside_product
 
 def test_verification_requirement_previews_blocked_sellers_and_needs_approval_to_end(staff, world):
     harness = staff.harness
-    option = ("shop", "add", world.shop, "--verification")
+    option = ("shop", "update", world.shop, "--verification")
     harness.send_seller_requests(world.platform.verdict(world.seller()))
     seller = world.seller()
     harness.execute("UPDATE deployment SET production = true")

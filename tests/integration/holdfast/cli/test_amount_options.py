@@ -3,6 +3,7 @@
 import pytest
 
 from tests.workflow_support.events import fresh
+from tests.workflow_support.plain_shops import PLAIN
 
 # These tests register their own operators, and enforce logins themselves.
 pytestmark = pytest.mark.typed_names
@@ -26,11 +27,11 @@ def test_shop_limits_command_accepts_amounts_in_major_units(cli, harness):
     assert changed.json["limits"] == {"EUR": {"per_withdrawal": None, "per_day": 2_500, "per_hour": 3}}
 
 
-def test_shop_add_reports_a_changed_limit(back_office, harness):
+def test_shop_update_reports_a_changed_limit(back_office, harness):
     shop = harness.a_shop()
     for option in ("tolerance", "exposure", "refund-advance", "credit-limit", "return-limit"):
         first, again = (
-            back_office.ada("shop", "add", shop, f"--{option}", "25.00 EUR").out for _ in range(2)
+            back_office.ada("shop", "update", shop, f"--{option}", "25.00 EUR").out for _ in range(2)
         )
         assert "has new terms" in first
         assert f"{option} 25.00 EUR" in first
@@ -40,7 +41,7 @@ def test_shop_add_reports_a_changed_limit(back_office, harness):
 def test_warning_from_the_approvals_process_reaches_the_operator(back_office, harness):
     harness.a_shop()
     second = fresh("second")
-    added = back_office.ada("shop", "add", second)
+    added = back_office.ada("shop", "create", *PLAIN, second)
     assert added.exit_code == 0, added.err
     assert added.err.startswith("holdfast: warning: "), added.err
     assert harness.value("SELECT count(*) FROM shops WHERE shop_id = :shop", shop=second) == 1

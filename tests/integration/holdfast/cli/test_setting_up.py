@@ -15,6 +15,7 @@ from tests.integration.command_support.broker_access import channel
 from tests.integration.command_support.command_runs import Holdfast, a_public_key
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
+from tests.workflow_support.plain_shops import PLAIN
 
 HMAC_SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes .. ").decode()
 
@@ -25,8 +26,9 @@ def registered(holdfast: Holdfast, database_url: str, migrated: set[str]) -> Hol
     if database_url not in migrated:
         assert holdfast("migrate").exit_code == 0
         migrated.add(database_url)
-    for arguments in (("topology", "apply"), ("shop", "add", "acme")):
-        assert holdfast(*arguments).exit_code == 0
+    assert holdfast("topology", "apply").exit_code == 0
+    is_new = "acme" not in {shop["shop"] for shop in holdfast("shop", "list", "--json").json}
+    assert holdfast("shop", *(("create", *PLAIN) if is_new else ("update",)), "acme").exit_code == 0
     return holdfast
 
 
@@ -85,7 +87,7 @@ def test_topology_verify_fails_until_the_topology_is_applied(
     before = holdfast("topology", "verify", "--json")
     assert before.exit_code == 1
     assert "missing_queue" in {finding["drift"] for finding in before.json["findings"]}
-    too_early = holdfast("shop", "add", "early")
+    too_early = holdfast("shop", "create", *PLAIN, "early")
     assert (too_early.exit_code, too_early.out) == (1, "")
     assert "run `holdfast topology apply`" in too_early.err
     assert holdfast("topology", "apply").exit_code == 0
@@ -149,7 +151,7 @@ def test_doctors_advice_restores_a_missing_shop_queue(registered: Holdfast, brok
 
 def _check_pruning(registered: Holdfast, broker_url: str) -> None:
     """Delay queues of another day length are reported as such, and pruned once they are empty."""
-    assert registered("shop", "add", "acme").exit_code == 0, "its queue was deleted above"
+    assert registered("shop", "update", "acme").exit_code == 0, "its queue was deleted above"
     declare(broker_url, topology(70_000))
     lanes = [f"delay.{days * 70_000_000}" for days in range(3, 8)]
     with channel(broker_url) as open_channel:
@@ -180,12 +182,11 @@ def test_new_shop_gets_a_queue_and_the_safest_default_terms(registered: Holdfast
         open_channel.queue_declare("events.acme", passive=True)
 
 
-def test_repeated_shop_add_changes_only_the_given_terms_and_is_logged(
-    registered: Holdfast, engine: Engine
-) -> None:
+def test_shop_update_changes_only_the_given_terms_and_is_logged(registered: Holdfast, engine: Engine) -> None:
     added = registered(
         "shop",
-        "add",
+        "create",
+        *PLAIN,
         "again",
         "--protection-days",
         "3",
@@ -201,8 +202,8 @@ def test_repeated_shop_add_changes_only_the_given_terms_and_is_logged(
         "fee_bps": 0,
         "queue": "events.again",
     }
-    assert "unchanged" in registered("shop", "add", "again", "--protection-days", "3").out
-    changed = registered("shop", "add", "again", "--fee-bps", "30", "--why", "agreed", "--json")
+    assert "unchanged" in registered("shop", "update", "again", "--protection-days", "3").out
+    changed = registered("shop", "update", "again", "--fee-bps", "30", "--why", "agreed", "--json")
     assert (changed.json["protection_days"], changed.json["funding"], changed.json["fee_bps"]) == (
         3,
         "announced",
@@ -216,14 +217,14 @@ def test_repeated_shop_add_changes_only_the_given_terms_and_is_logged(
 
 
 def test_suspending_and_resuming_a_shop_are_each_logged_once(registered: Holdfast, engine: Engine) -> None:
-    registered("shop", "add", "pausing", *prefixed("PAUSING"))
+    registered("shop", "create", *PLAIN, "pausing", *prefixed("PAUSING"))
     for command in ("suspend", "suspend", "resume"):
         assert registered("shop", command, "pausing", "--operator", "bo", "--why", "x").exit_code == 0
     assert actions(engine, "pausing")[2:] == [("bo", "shop_suspended", "x"), ("bo", "shop_resumed", "x")]
 
 
 def test_old_and_new_shop_keys_can_overlap_during_rotation(registered: Holdfast, engine: Engine) -> None:
-    registered("shop", "add", "rotating", *prefixed("ROTATING"))
+    registered("shop", "create", *PLAIN, "rotating", *prefixed("ROTATING"))
     add = ("shop", "key", "add", "rotating", "--scope", "orders", "--ed25519")
     old = registered(*add, a_public_key(), "--json").json["key_id"]
     times = ("--not-before", "2999-01-01T00:00:00Z", "--not-after", "2999-12-31T00:00:00Z")

@@ -123,15 +123,24 @@ def test_a_holdback_is_set_and_shown(office, ada, finish):
     assert "2.5% of the releases in the last 30 days" in ada.read("/shop?id=lantern")
 
 
+def test_new_shops_form_requires_the_period_and_preselects_none(ada):
+    [link] = re.findall(r'href="(/actions/shop-create[^"]*)"', ada.get("/shops").text)
+    assert " selected" not in ada.get(link).text
+    assert "Period starts: fill it in." in ada.submit(link, shop="yew", why="new").text
+
+
 def test_shop_can_be_added_keyed_changed_suspended_and_resumed(office, ada, finish):
     def terms():
         return office.harness.execute(
             "SELECT state, protection_days, fee_bps FROM shops WHERE shop_id = 'elm'"
         )
 
-    finish("shop-add", shop="elm", protection_days="7", fee_bps="150", prefix="ELM")
+    finish(
+        "shop-create", shop="elm", period_starts="delivery", protection_days="7", fee_bps="150", prefix="ELM"
+    )
     key = base64.b64encode(bytes.fromhex("58" + "66" * 31)).decode()
     finish("shop-key-add?shop=elm", ed25519=key, **{"scope.orders": "on"})
+    assert office.harness.value("SELECT postpone_days FROM shops WHERE shop_id = 'elm'") == 60
     assert "Fee: 1.5%" in ada.read("/actions/shop-terms?shop=elm")
     finish("shop-terms?shop=elm", fee_bps="0")
     finish("shop-suspend?shop=elm")

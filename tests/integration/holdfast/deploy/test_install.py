@@ -43,6 +43,7 @@ from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 from tests.workflow_support import iso_files, outsider
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
+from tests.workflow_support.plain_shops import PLAIN
 from tests.workflow_support.system import Process
 
 
@@ -101,7 +102,7 @@ def test_install_page_leads_to_an_order_and_a_paid_withdrawal(
         check_as_an_operator(machine)
         key = outsider.Ed25519Key()
         out = tmp_path / "bolt.json"
-        onboard = f"holdfast shop onboard bolt --protection-days 5 --reference-prefix BOLT --out {out}"
+        onboard = f"holdfast shop create bolt --period-starts payment --protection-days 5 --out {out}"
         proposed = run_as("ada", f"{onboard} --ed25519 {key.public} --broker-url {servers.broker_url}")
         run_as("ben", f"holdfast proposal approve {proposed['proposal']}")
         machine.run("set -a; . /etc/holdfast/set-up.env; holdfast audit --full")
@@ -156,7 +157,7 @@ def run_the_jobs(machine, monkeypatch, capsys):
         folder = [str(machine.folder / job.name)] if job.has_folder else []
         exit_code, printed = run(job.login.name, *job.arguments, *folder)
         assert exit_code == 0 or "no statement has been closed" in printed, printed
-    exit_code, printed = run("audit", "shop", "add", "mine", "--reference-prefix", "MINE")
+    exit_code, printed = run("audit", "shop", "create", *PLAIN, "mine", "--reference-prefix", "MINE")
     assert exit_code == 1, printed
     assert "operator" in printed, printed
 
@@ -373,7 +374,7 @@ class TestEmptyServers:
 
         (verifier := tmp_path / "verifier").write_text(make_verifier(servers.password))
         assert init(tmp_path, *first, f"--operator=ada={verifier}", f"--operator=ben={verifier}")[0] == 0
-        enable_the_page("shop add acme --protection-days 5 --reference-prefix ACME")
+        enable_the_page("shop create acme --terms-only --period-starts funding --reference-prefix ACME")
         for name, exit_code in (("sellers", 1), ("approvals", 0)):
             path = tmp_path / f"{name}.env"
             path.write_text(re.sub(r"HOLDFAST_SELLERS_\w+_KEY=.*", "", path.read_text()))
@@ -750,7 +751,7 @@ class TestTwoInstallationsInOneDatabase:
                 key = outsider.Ed25519Key()
                 scopes = ("--scope", "orders", "--scope", "sellers")
                 for command in (
-                    ("shop", "add", "acme", "--protection-days", 5, "--reference-prefix", "ACME"),
+                    ("shop", "create", *PLAIN, "acme", "--protection-days", 5, "--reference-prefix", "ACME"),
                     ("shop", "key", "add", "acme", *scopes, "--ed25519", key.public),
                 ):
                     run_as("ben", schema, "proposal", "approve", run_as("ada", schema, *command)["proposal"])

@@ -38,6 +38,7 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import fresh
 from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.harness import Harness
+from tests.workflow_support.plain_shops import PLAIN
 from workers.ordering.store import DeferredCommand, insert_deferred_commands
 
 WITHIN_SECONDS = 15.0
@@ -307,7 +308,9 @@ def test_unconsumed_shop_queue_is_blamed_on_the_shop_not_the_relay(
     cli: Holdfast, engine: Engine, broker_url: str
 ) -> None:
     shop = fresh("slow")
-    assert cli("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    assert (
+        cli("shop", "create", *PLAIN, shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    )
     with channel(broker_url) as open_channel:
         open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
         open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
@@ -344,7 +347,9 @@ def test_small_shop_backlog_is_shown_including_unacknowledged_messages(
         return found.detail
 
     shop = fresh("hung")
-    assert cli("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    assert (
+        cli("shop", "create", *PLAIN, shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    )
     monkeypatch.delenv("HOLDFAST_BROKER_MANAGEMENT_URL", raising=False)
     with channel(broker_url) as open_channel:
         for _ in range(3):
@@ -363,7 +368,9 @@ def test_denied_queue_access_is_reported_with_a_remedy(
 ) -> None:
     """RabbitMQ 4.3 requires a permission even for a passive declare; older versions never refuse one."""
     shop = fresh("shop")
-    assert cli("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    assert (
+        cli("shop", "create", *PLAIN, shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    )
     declare = BlockingChannel.queue_declare
 
     def refuse(channel: Any, queue: str, *, passive: bool = False, **others: Any) -> Any:

@@ -25,7 +25,7 @@ from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query.records.refunds import REFUND_STATES
 from workers.query.service.snapshots import Snapshots
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 from workers.shops.terms.store import Terms
 
 
@@ -132,7 +132,7 @@ def test_state_filter_lists_each_order_under_its_own_state(harness, shop):
 
 
 def test_net_commission_is_zero_until_release_and_is_reduced_by_refunds(harness, shop):
-    execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
+    execute(harness, UpdateShop(shop=shop.id, fee_bps=1_000, refund_days=14))
     held = shop.order(6_000)
     sold = shop.sell(a=6_000)
 
@@ -170,7 +170,7 @@ def test_order_details_show_provider_refunds_and_chargebacks(harness, is_release
 
 
 def test_recalled_transfer_counts_as_a_chargeback_but_a_refund_does_not(harness, shop):
-    execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
+    execute(harness, UpdateShop(shop=shop.id, fee_bps=1_000, refund_days=14))
     recalled = shop.sell(a=6_000)
     refunded = shop.sell(b=6_000)
     shop.refunds(refunded, {"b": 3_000}, "r-1")
@@ -302,7 +302,7 @@ def test_shop_resource_shows_its_terms_and_payable_balance(harness, shop):
 
 def test_the_shop_reads_every_term_that_operators_can_set(harness, shop):
     rules = {"accept_overpayments": True, "return_after_days": 3, "unpaid_days": 14}
-    execute(harness, AddShop(shop=shop.id, return_limit="200.00 EUR", **rules))
+    execute(harness, UpdateShop(shop=shop.id, return_limit="200.00 EUR", **rules))
     terms = shop.get("shop")["terms"]
     assert terms.items() >= rules.items()
     assert terms.keys() >= set(Terms.__slots__)
@@ -311,7 +311,7 @@ def test_the_shop_reads_every_term_that_operators_can_set(harness, shop):
 def test_api_shows_the_passkey_requirement_and_a_sellers_registration_time(harness, shop):
     shop.enrol("s-1")
     assert shop.get("shop")["terms"]["require_passkey"] is False
-    execute(harness, AddShop(shop=shop.id, require_passkey=True))
+    execute(harness, UpdateShop(shop=shop.id, require_passkey=True))
     assert shop.get("shop")["terms"]["require_passkey"] is True
     before = shop.get("seller", seller_id="s-1")
     harness.send_seller_requests(shop.platform.sets_passkey("s-1", Device()))

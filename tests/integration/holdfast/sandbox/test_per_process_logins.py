@@ -24,6 +24,7 @@ from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import HttpShop, problem
+from tests.workflow_support.plain_shops import PLAIN
 
 WORKERS = ("payment", "bank-events", "escrow", "payout", "relay", "query")
 _TIMEOUT_SECONDS = 90.0
@@ -115,7 +116,7 @@ def test_api_accepts_an_order_with_its_own_logins_and_no_encryption_key(installa
     assert not variables.keys() & {"HOLDFAST_BANK_URL", "HOLDFAST_PASSWORD_PEPPERS"}
     users = [urlsplit(variables[f"HOLDFAST_{name}_URL"]).username for name in ("DATABASE", "BROKER")]
     assert users == ["hf_api", "holdfast-api"]
-    installation.run_command("shop", "add", "by-http", "--reference-prefix", "HTTP")
+    installation.run_command("shop", "create", *PLAIN, "by-http", "--reference-prefix", "HTTP")
     key = installation.run_command("shop", "api-key", "add", "by-http", "--scope", "orders").strip()
     assert installation.environment()["SHOP_API_URL"] == installation.api_url
     shop = HttpShop(installation.api_url, key, prefix="HTTP")
@@ -125,7 +126,7 @@ def test_api_accepts_an_order_with_its_own_logins_and_no_encryption_key(installa
 @pytest.fixture(scope="module")
 def market(installation):
     terms = ("--reference-prefix", "MKT", "--period-starts", "funding", "--accept-overpayments")
-    installation.run_command("shop", "add", "market", *terms)
+    installation.run_command("shop", "create", *PLAIN, "market", *terms)
     installation.run_command("provider", "add", "market-cards", "--shop", "market", "--format", "stripe")
     key = installation.run_command("shop", "api-key", "add", "market", "--scope", "orders").strip()
     return HttpShop(installation.api_url, key, prefix="MKT")
@@ -181,7 +182,7 @@ def test_only_the_seller_page_has_its_signing_key_and_links_load(installation):
     seed = variables["HOLDFAST_SELLERS_SIGNING_KEY"]
     others = [installation.environment(), *(_variables(installation, name) for name in ("api", "approvals"))]
     assert not any(seed in environment.values() for environment in others)
-    installation.run_command("shop", "add", "with-page", "--reference-prefix", "PAGE")
+    installation.run_command("shop", "create", *PLAIN, "with-page", "--reference-prefix", "PAGE")
     enabled = installation.run_command("shop", "page", "enable", "with-page", "--name", "Acme", "--json")
     assert json.loads(enabled)["public_key"] == public_page_key(seed)
     key = installation.run_command("shop", "api-key", "add", "with-page", "--scope", "sellers").strip()
@@ -218,7 +219,7 @@ def test_a_new_installation_passes_the_audit(installation):
 def test_simulated_shop_has_only_a_shops_permissions(
     installation: Installation,
 ) -> None:
-    installation.run_command("shop", "add", "acme")
+    installation.run_command("shop", "create", *PLAIN, "acme")
     for url in (installation.shops_broker_url, installation.shop_broker_url("acme")):
         connection = pika.BlockingConnection(pika.URLParameters(url))
         try:

@@ -11,9 +11,10 @@ from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import database_engine
+from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.query.trace.order_history import trace_order
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 
 @pytest.fixture(scope="module")
@@ -33,12 +34,12 @@ def engine(database_url, clock):
 
 def a_shop(harness, **terms):
     shop = fresh("shop")
-    execute(harness, AddShop(shop=shop, protection_days=3, **terms))
+    execute(harness, create_plain_shop(shop, protection_days=3, **terms))
     return shop
 
 
 def change_terms(harness, shop, **terms):
-    execute(harness, AddShop(shop=shop, **terms))
+    execute(harness, UpdateShop(shop=shop, **terms))
     # The column's default is PostgreSQL's own clock.
     harness.execute("""
         UPDATE operator_actions SET acted_at = clock_timestamp()

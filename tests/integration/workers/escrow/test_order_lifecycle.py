@@ -55,6 +55,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.races import while_paused
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.disputes.commands import LostRefund, adopt_refund
@@ -64,7 +65,7 @@ from workers.payment.statement_entries.overdue_store import find_matchable_credi
 from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import find_order_statuses
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["clock", "engine"]
 
@@ -159,7 +160,7 @@ def test_split_fees_cancellations_and_new_shop_terms_need_a_finalized_upgrade(ha
         assert refusal(emitted) == ("cancellation.rejected", "invalid_data")
         for terms in ({"period_starts": "delivery"}, {"refund_days": 1}):
             with pytest.raises(CommandFailed, match="migrate --finalize"):
-                execute(harness, AddShop(shop=shop, **terms))
+                execute(harness, UpdateShop(shop=shop, **terms))
     assert types(harness.send_orders(order_paid(shop, order))) == ["order.held"]
 
 
@@ -410,13 +411,13 @@ def test_late_refund_lost_in_a_restore_is_booked_despite_the_deadline(harness, c
 
 def test_only_lowering_the_refund_days_needs_no_second_operator(harness):
     shop = fresh("shop")
-    assert execute(harness, AddShop(shop=shop, refund_days=14)).data["refund_days"] == 14
-    assert "refund_days" not in execute(harness, AddShop(shop=fresh("shop"))).data
+    assert execute(harness, create_plain_shop(shop, refund_days=14)).data["refund_days"] == 14
+    assert "refund_days" not in execute(harness, create_plain_shop(fresh("shop"))).data
     with harness.engine.connect() as connection:
         context = SimpleNamespace(connection=connection)
-        assert AddShop(shop=shop, refund_days=0).only_restricts(context)
-        assert not AddShop(shop=shop, refund_days=15).only_restricts(context)
-        assert not AddShop(shop=shop, refund_days=0, delivery_days=1).only_restricts(context)
+        assert UpdateShop(shop=shop, refund_days=0).only_restricts(context)
+        assert not UpdateShop(shop=shop, refund_days=15).only_restricts(context)
+        assert not UpdateShop(shop=shop, refund_days=0, delivery_days=1).only_restricts(context)
 
 
 def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):

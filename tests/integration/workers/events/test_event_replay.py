@@ -22,7 +22,7 @@ pytestmark = pytest.mark.usefixtures("topology")
 def test_replayed_events_keep_their_ids_and_verify(cli: Holdfast, harness: Harness, broker_url: str) -> None:
     shop = harness.a_shop()
     start = datetime.now(UTC).isoformat()
-    assert cli("shop", "add", shop).exit_code == 0
+    assert cli("shop", "update", shop).exit_code == 0
     harness.emitted.clear()
     harness.released_order(shop, splits={"s-1": 700, "s-2": 300})
     replay = ("events", "replay", "--shop", shop, "--since", start)

@@ -1,5 +1,8 @@
 """Closing a shop: its money keeps moving, and two operators take over the shop's decisions."""
 
+import base64
+import secrets
+
 import pytest
 
 from tests.integration.command_support.command_runs import Holdfast
@@ -14,6 +17,7 @@ from tests.workflow_support.events import (
     order_paid,
 )
 from tests.workflow_support.harness import Harness
+from tests.workflow_support.plain_shops import PLAIN
 
 BOB = ("--second-operator", "bob")
 
@@ -102,7 +106,9 @@ def test_announced_funding_needs_an_exposure_limit_in_production(
 ) -> None:
     assert cli("topology", "apply").exit_code == 0
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
-    add = ("shop", "add", "on-its-word", "--funding", "announced", "--reference-prefix", "WORD")
+    # Production refuses the tests' own key, and nothing is encrypted here.
+    monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", base64.b64encode(secrets.token_bytes(32)).decode())
+    add = ("shop", "create", *PLAIN, "on-its-word", "--funding", "announced", "--reference-prefix", "WORD")
     assert "--exposure" in cli(*add).err
     assert cli(*add, "--exposure", "1000").exit_code == 2, "of which currency?"
     ran = cli(*add, "--exposure", "1000", "--currency", "CNY", "--period-starts", "payment")

@@ -9,6 +9,7 @@ from banks.iso20022.ibans import is_iban
 from tests.integration.command_support.command_runs import Holdfast, a_public_key
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
 from tests.workflow_support.harness import Harness, unfinalized
+from tests.workflow_support.plain_shops import PLAIN
 
 IBAN = "DE75 5121 0800 1245 1261 99"
 QR_IBAN = "CH4431999123000889012"
@@ -30,7 +31,7 @@ def a_prefix() -> str:
 def add(cli: Holdfast, *arguments: str) -> str:
     """Register a new shop and return its id."""
     shop = fresh("shop")
-    ran = cli("shop", "add", shop, "--protection-days", "3", *arguments)
+    ran = cli("shop", "create", *PLAIN, shop, "--protection-days", "3", *arguments)
     assert ran.exit_code == 0, ran.err
     return shop
 
@@ -53,7 +54,7 @@ def test_second_shop_without_prefix_or_account_gets_a_warning_outside_production
 ) -> None:
     harness.a_shop()
     second = fresh("second")
-    added = cli("shop", "add", second, "--period-starts", "payment", "--json")
+    added = cli("shop", "create", *PLAIN, second, "--period-starts", "payment", "--json")
     assert (added.exit_code, added.json["shop"]) == (0, second)
     assert added.err.startswith("holdfast: warning: ")
     assert second in {shop["shop"] for shop in cli("shop", "list", "--json").json}
@@ -62,7 +63,7 @@ def test_second_shop_without_prefix_or_account_gets_a_warning_outside_production
 def test_production_allows_only_one_shop_without_prefix_or_account(cli: Holdfast, harness: Harness) -> None:
     harness.a_shop()
     harness.execute("UPDATE deployment SET production = true")
-    refused = cli("shop", "add", fresh("second"))
+    refused = cli("shop", "create", *PLAIN, fresh("second"))
     harness.execute("UPDATE deployment SET production = NULL")
     assert refused.exit_code == 1
     assert "--reference-prefix" in refused.err
@@ -90,17 +91,17 @@ def test_prefix_overlapping_another_shops_current_or_former_prefix_is_refused(cl
     prefix = a_prefix()
     shop = add(cli, "--reference-prefix", prefix, "--collection-account", fresh("ACC"))
     for overlapping in (prefix, prefix[:-1], prefix[:4]):
-        refused = cli("shop", "add", fresh("other"), "--reference-prefix", overlapping)
+        refused = cli("shop", "create", *PLAIN, fresh("other"), "--reference-prefix", overlapping)
         assert refused.exit_code == 1, overlapping
         assert "is or was shop" in refused.err, overlapping
     assert cli("shop", "collection", "end", shop, "--reference-prefix", prefix).exit_code == 0
-    assert cli("shop", "add", fresh("other"), "--reference-prefix", prefix).exit_code == 1
+    assert cli("shop", "create", *PLAIN, fresh("other"), "--reference-prefix", prefix).exit_code == 1
     assert cli("shop", "collection", "add", shop, "--reference-prefix", prefix).exit_code == 0
 
 
 @pytest.mark.parametrize("prefix", ["", "RF18", "a_b", "ABCDEFGHIJKLM", "Ü"])
 def test_invalid_prefix_is_a_usage_error(cli: Holdfast, prefix: str) -> None:
-    assert cli("shop", "add", fresh("shop"), "--reference-prefix", prefix).exit_code == 2
+    assert cli("shop", "create", *PLAIN, fresh("shop"), "--reference-prefix", prefix).exit_code == 2
 
 
 def test_prefix_matching_another_shops_open_order_is_refused(cli: Holdfast, harness: Harness) -> None:
@@ -138,7 +139,7 @@ def test_existing_shop_accepts_unprefixed_orders_during_the_grace_period(
 def test_collection_account_of_another_shop_is_refused(cli: Holdfast) -> None:
     account = fresh("ACC")
     shop = add(cli, "--collection-account", account)
-    refused = cli("shop", "add", fresh("other"), "--collection-account", f" {account.lower()}")
+    refused = cli("shop", "create", *PLAIN, fresh("other"), "--collection-account", f" {account.lower()}")
     assert refused.exit_code == 1
     assert shop in refused.err
 
@@ -230,7 +231,7 @@ def test_suspense_list_suggests_the_order_with_a_similar_reference(cli: Holdfast
 def test_account_needs_its_bank_specified_when_there_are_several(cli: Holdfast) -> None:
     assert cli("bank", "key", "add", "second", "--ed25519", a_public_key()).exit_code == 0
     account = fresh("ACC")
-    unnamed = cli("shop", "add", fresh("shop"), "--collection-account", account)
+    unnamed = cli("shop", "create", *PLAIN, fresh("shop"), "--collection-account", account)
     assert unnamed.exit_code == 2
     assert "--bank" in unnamed.err
     add(cli, "--collection-account", account, "--bank", "second")
@@ -258,7 +259,7 @@ def test_a_qr_iban_is_not_registered_for_clients_money(cli, account):
 
 
 def test_a_qr_iban_is_not_registered_as_a_collection_account(cli):
-    refused = cli("shop", "add", fresh("shop"), "--collection-account", QR_IBAN, "--bank", "sim")
+    refused = cli("shop", "create", *PLAIN, fresh("shop"), "--collection-account", QR_IBAN, "--bank", "sim")
     assert refused.exit_code == 1
     assert "ordinary IBAN" in refused.err
 
@@ -278,7 +279,7 @@ def test_no_shop_is_registered_while_the_broker_is_unavailable(cli, monkeypatch)
         closed.bind(("127.0.0.1", 0))
         place = f"127.0.0.1:{closed.getsockname()[1]}"
         monkeypatch.setenv("HOLDFAST_BROKER_URL", f"amqp://holdfast:secret@{place}/")
-        ran = cli("shop", "add", shop)
+        ran = cli("shop", "create", *PLAIN, shop)
     assert ran.exit_code == 1
     assert ran.out == ""
     assert ran.err.count("\n") == 1

@@ -66,14 +66,14 @@ def a_public_key() -> str:
     "arguments",
     [
         ("no-such-command",),
-        ("shop", "add"),
-        ("shop", "add", "Not A Shop"),
-        ("shop", "add", "acme", "--protection-days", "2"),
-        ("shop", "add", "acme", "--protection-days", "8"),
-        ("shop", "add", "acme", "--protection-days", "three"),
-        ("shop", "add", "acme", "--funding", "hoped-for"),
-        ("shop", "add", "acme", "--fee-bps", "10001"),
-        ("shop", "add", "acme", "--operator", " "),
+        ("shop", "update"),
+        ("shop", "update", "Not A Shop"),
+        ("shop", "update", "acme", "--protection-days", "2"),
+        ("shop", "update", "acme", "--protection-days", "8"),
+        ("shop", "update", "acme", "--protection-days", "three"),
+        ("shop", "update", "acme", "--funding", "hoped-for"),
+        ("shop", "update", "acme", "--fee-bps", "10001"),
+        ("shop", "update", "acme", "--operator", " "),
         ("shop", "key", "add", "acme", "--ed25519", "AAAA"),
         ("shop", "key", "add", "acme", "--scope", "everything", "--ed25519", "AAAA"),
         ("shop", "key", "add", "acme", "--scope", "orders"),
@@ -158,7 +158,7 @@ def test_missing_command_shows_the_help_and_exits_2(run: Run) -> None:
 
 
 def test_help_exits_0(run: Run) -> None:
-    assert run("shop", "add", "--help")[0] == 0
+    assert run("shop", "update", "--help")[0] == 0
 
 
 @pytest.mark.parametrize(

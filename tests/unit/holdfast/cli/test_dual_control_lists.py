@@ -5,7 +5,7 @@ import pytest
 from accounting.audit.invariants import operators as audit
 from holdfast.approvals.catalogue import all_commands
 from holdfast.console.forms.catalogue import FORMS
-from tests.workflow_support.dual_control import two_operator_commands
+from tests.workflow_support.dual_control import RETIRED, two_operator_commands
 
 # They are proposed on the command line only; the console can still approve them.
 _WITHOUT_A_FORM = {
@@ -33,9 +33,6 @@ _WITHOUT_A_FORM = {
     "shop collection add",
     "shop collection end",
     "shop destination add",
-    "shop onboard",
-    "shop create",
-    "shop update",  # the forms of `shop add` serve for these
 }
 
 
@@ -58,4 +55,4 @@ def test_every_dual_control_command_has_a_button_label():
 
 def test_every_dual_control_command_has_a_console_form_unless_exempted():
     missing = two_operator_commands().keys() - {form.kind.policy.name for form in FORMS.values()}
-    assert missing == _WITHOUT_A_FORM, "give the command a `Form`, or list it here"
+    assert missing - RETIRED == _WITHOUT_A_FORM, "give the command a `Form`, or list it here"

@@ -71,7 +71,7 @@ def test_help_fits_80_columns_without_truncating_and_groups_long_option_lists(ca
     monkeypatch.setattr("typer.rich_utils.MAX_WIDTH", 80)
     cut = []
     ungrouped = []
-    for name, command in (COMMANDS | {"shop add": find("shop add")}).items():
+    for name, command in COMMANDS.items():
         command.get_help(command.context_class(command, info_name=f"holdfast {name}"))
         panels = re.findall(r"╭.*?╯", capsys.readouterr().out, re.DOTALL)
         options = [

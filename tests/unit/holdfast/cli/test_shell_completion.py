@@ -30,5 +30,5 @@ def test_commands_and_event_types_are_completed(shell: str) -> None:
 
 
 def test_options_and_their_choices_are_completed() -> None:
-    assert "--funding" in _completions("bash", "holdfast shop add acme --fu")
-    assert _completions("bash", "holdfast shop add acme --funding ") == {"confirmed", "announced"}
+    assert "--funding" in _completions("bash", "holdfast shop create acme --fu")
+    assert _completions("bash", "holdfast shop create acme --funding ") == {"confirmed", "announced"}

@@ -38,7 +38,7 @@ from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.recovery.replay.store import find_due_holds
 from workers.relay.reconciler import sweep
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["clock", "engine"]
 
@@ -247,8 +247,8 @@ def test_changing_the_shops_period_start_setting_does_not_affect_existing_holds(
 
 def test_period_start_at_funding_cannot_be_combined_with_announced_funding(harness, shop):
     for command in (
-        AddShop(shop=shop, funding="announced"),
-        AddShop(shop=a_shop(harness, funding="announced"), period_starts="funding"),
+        UpdateShop(shop=shop, funding="announced"),
+        UpdateShop(shop=a_shop(harness, funding="announced"), period_starts="funding"),
     ):
         with pytest.raises(CommandFailed, match="--funding announced releases without one"):
             execute(harness, command)

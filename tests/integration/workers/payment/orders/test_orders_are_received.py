@@ -9,9 +9,9 @@ from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import dispute_opened, fresh, order_data, order_paid
 from tests.workflow_support.harness import EmittedEvent, Harness
+from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.races import side_by_side
 from workers.relay.reconciler import sweep
-from workers.shops.terms.commands import AddShop
 
 
 def refusal(emitted: EmittedEvent) -> tuple[str, str]:
@@ -40,7 +40,7 @@ def test_an_order_is_held_for_each_of_its_sellers(harness: Harness) -> None:
 
 def test_order_always_gets_the_same_payment_hold_and_event_ids(harness: Harness) -> None:
     """A replay after a restore must produce the same ids as an earlier version of Holdfast did."""
-    execute(harness, AddShop(shop="acme"))
+    execute(harness, create_plain_shop("acme"))
     order = order_data(order_id="o-1", paid_at="2026-11-23T09:00:00.123999+01:00")
     [held] = harness.send_orders(order_paid("acme", order))
     assert str(held.event_id) == "8e724016-4431-8d91-a745-c4ec5d34414f"

@@ -49,7 +49,7 @@ class Shop(HandlerShop):
         harness.released_order(self.id, splits={"s-1": 1_000})
 
     def set_tolerance(self, minor: int) -> None:
-        ran = self.holdfast("shop", "add", self.id, "--tolerance", str(minor), "--currency", "CNY")
+        ran = self.holdfast("shop", "update", self.id, "--tolerance", str(minor), "--currency", "CNY")
         assert (ran.exit_code, ran.err) == (0, "")
 
     def report_order(self, order: dict[str, Any]) -> list[EmittedEvent]:

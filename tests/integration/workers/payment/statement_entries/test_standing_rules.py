@@ -38,6 +38,7 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
 from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
+from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.disputes.expiry import expire_orders
 from workers.messages import ExpireOrders, ReturnDueCredits
@@ -48,7 +49,7 @@ from workers.query.records.order_details import read_order_details
 from workers.query.service.payment_instructions import find_payment_instructions
 from workers.relay.reconciler import sweep
 from workers.shops.store import ensure_bank
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["environment"]
 
@@ -84,7 +85,7 @@ class Shop:
         self.id = fresh("shop")
         self.currency = next(_CURRENCIES)
         self.account = fresh("ACC")
-        execute(harness, AddShop(shop=self.id, currency=self.currency, **terms))
+        execute(harness, create_plain_shop(self.id, currency=self.currency, **terms))
 
     @property
     def now(self):
@@ -162,7 +163,7 @@ def shop(harness, clock):
     "amounts", [(10_001,), (10_000, 10_000), (6_000, 4_000), (6_000, 6_000), (1_000, 12_000)], ids=str
 )
 def test_the_buyer_pays_exactly_the_price_in_any_order_of_events(shop, amounts):
-    execute(shop.harness, AddShop(shop=shop.id, return_limit="1000000", currency=shop.currency))
+    execute(shop.harness, UpdateShop(shop=shop.id, return_limit="1000000", currency=shop.currency))
     histories = sorted(set(itertools.permutations((0, *amounts))))
     for history in histories:
         order = shop.new_order()
@@ -223,8 +224,8 @@ def test_standing_rules_apply_to_waiting_orders_only_once_enabled(harness, clock
     assert shop.state(unpaid) == "unpaid"
     assert shop.to_do == 1
     with pytest.raises(CommandFailed, match="--return-limit"):
-        execute(harness, AddShop(shop=shop.id, return_after_days=2))
-    execute(harness, AddShop(shop=shop.id, currency=shop.currency, **ALL_RULES))
+        execute(harness, UpdateShop(shop=shop.id, return_after_days=2))
+    execute(harness, UpdateShop(shop=shop.id, currency=shop.currency, **ALL_RULES))
     shop.wait()
     shop.wait(2)
     assert shop.state(overpaid) == "funded"
@@ -400,7 +401,7 @@ def test_order_still_expires_if_its_reference_is_quoted_partially_or_late(shop):
 
 def test_common_word_as_another_shops_reference_does_not_block_automatic_funding(shop, harness):
     other = fresh("shop")
-    execute(harness, AddShop(shop=other))
+    execute(harness, create_plain_shop(other))
     for reference in ("INVOICE", "2035", "OTHER-123"):
         harness.send_orders(order_paid(other, shop.new_order(bank_reference=reference)))
     plain = shop.order()

@@ -32,7 +32,7 @@ from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import AddShopDestination
 from workers.payout.transfers.platform_payout_commands import ApproveShopPayout, ProposeShopPayout
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 # Each transfer is known by its amount, in the bank's files as here.
 WITHDRAWAL = 5_000
@@ -67,7 +67,7 @@ class Market:
         self.connect()
         self.shop = harness.a_shop(fee_bps=1_000)
         self.platform = harness.platform(self.shop)
-        self.run(AddShop(shop=self.shop, verification="required"))
+        self.run(UpdateShop(shop=self.shop, verification="required"))
         self._submissions = []
         self.seller, self.order = self.a_seller(10_000)
 

@@ -25,7 +25,7 @@ from tests.workflow_support.events import (
 from workers.payment.statement_entries import handlers as payment
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.transfers.store import find_shop_payouts
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 
 def recall(market, line, minor):
@@ -105,7 +105,7 @@ def test_chargeback_reduces_a_refund_only_after_the_open_hold_is_exhausted(marke
 
 
 def test_chargeback_already_borne_by_the_seller_does_not_stop_a_later_refund(market):
-    market.run(AddShop(shop=market.shop, refund_days=30))
+    market.run(UpdateShop(shop=market.shop, refund_days=30))
     order, line = paid_order(market, 2_000)
     market.harness.pass_protection(market.shop, order["order_id"])
     market.harness.fire_timers("release_hold")

@@ -48,7 +48,7 @@ from workers.query.trace.withdrawal_history import trace_withdrawal
 from workers.recovery.replay.store import ask_for_replay, find_not_taken_in, give_up_replay
 from workers.recovery.undecided_withdrawals import review_undecided
 from workers.relay.reconciler import sweep
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 
@@ -512,7 +512,7 @@ def test_the_trace_of_a_run_shows_its_schedule(harness, platform, seller):
 
 def test_runs_need_the_shops_scheduled_payouts_option_and_a_finalized_upgrade(harness, platform, seller):
     def add(**options):
-        return execute(harness, AddShop(shop=platform.shop, **options))
+        return execute(harness, UpdateShop(shop=platform.shop, **options))
 
     with unfinalized(harness.engine, "0084"):
         assert "scheduled_payouts" not in add(scheduled_payouts=False).data
@@ -523,7 +523,8 @@ def test_runs_need_the_shops_scheduled_payouts_option_and_a_finalized_upgrade(ha
     assert add(fee_bps=0).data["scheduled_payouts"] is True
     assert runs(harness, platform, seller) == [ACCEPTED]
     assert (
-        "shop page enable" in execute(harness, AddShop(shop=harness.a_shop(), scheduled_payouts=True)).warning
+        "shop page enable"
+        in execute(harness, UpdateShop(shop=harness.a_shop(), scheduled_payouts=True)).warning
     )
 
 

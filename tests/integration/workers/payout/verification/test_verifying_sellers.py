@@ -19,8 +19,8 @@ pytestmark = pytest.mark.usefixtures("topology")
 def test_verifying_needs_two_operators_and_unverifying_needs_one(cli, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     subject = (platform.shop, seller)
-    assert "stops 1 of 1 sellers" in cli("shop", "add", platform.shop, "--verification", "required").out
-    again = cli("shop", "add", platform.shop, "--verification", "required", "--json").json
+    assert "stops 1 of 1 sellers" in cli("shop", "update", platform.shop, "--verification", "required").out
+    again = cli("shop", "update", platform.shop, "--verification", "required", "--json").json
     assert (again["verification"], again["sellers_stopped"]) == ("required", 1)
     assert "unverified: there is no verdict" in cli("seller", "show", *subject).out
     harness.send_seller_requests(platform.verdict(seller, decided_at=ago(2)))
@@ -45,7 +45,7 @@ def test_verifying_needs_two_operators_and_unverifying_needs_one(cli, harness, p
 
 def test_without_a_verified_name_the_first_payout_needs_review(cli, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
-    cli("shop", "add", platform.shop, "--verification", "required")
+    cli("shop", "update", platform.shop, "--verification", "required")
     assert cli("seller", "verify", platform.shop, seller, "--reference", "case-1", *WHY, *BOB).exit_code == 0
     harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
     assert "review (name_mismatch)" in cli("withdrawal", "list", "--shop", platform.shop).out
@@ -53,7 +53,7 @@ def test_without_a_verified_name_the_first_payout_needs_review(cli, harness, pla
 
 def test_reviewers_see_a_name_mismatch_without_the_name(cli, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
-    cli("shop", "add", platform.shop, "--verification", "required")
+    cli("shop", "update", platform.shop, "--verification", "required")
     harness.send_seller_requests(platform.verdict(seller, name="Eve Stranger"))
     harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
     assert "review (name_mismatch)" in cli("withdrawal", "list", "--shop", platform.shop).out
@@ -66,7 +66,7 @@ def test_verification_commands_are_refused_until_the_upgrade_is_finalized(cli, h
     seller = harness.a_seller(platform)
     with unfinalized(harness.engine, "0084"):
         for command in (
-            ("shop", "add", platform.shop, "--verification", "required"),
+            ("shop", "update", platform.shop, "--verification", "required"),
             ("shop", "key", "add", platform.shop, "--scope", "compliance", "--ed25519", a_public_key()),
             ("seller", "unverify", platform.shop, seller, *WHY),
             ("seller", "verify", platform.shop, seller, "--reference", "r", *WHY, *BOB),

@@ -8,7 +8,7 @@ from accounting.audit.run import CHECKS
 from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from workers.payout.verification.store import find_verification
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 NOT_VERIFIED = ("withdrawal.rejected", "not_verified")
 UNDER_REVIEW = ("withdrawal.pending", "under_review")
@@ -42,7 +42,7 @@ def run(harness, command, **more):
 
 
 def require(harness, platform, requirement="required"):
-    return run(harness, AddShop(shop=platform.shop, verification=requirement))
+    return run(harness, UpdateShop(shop=platform.shop, verification=requirement))
 
 
 def a_verified_seller(harness, platform, **verdict):

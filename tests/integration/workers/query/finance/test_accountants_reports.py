@@ -21,7 +21,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from workers.escrow.clawbacks.commands import AddClawback
-from workers.shops.terms.commands import AddShop
+from workers.shops.terms.commands import UpdateShop
 
 FORMULA = "=1+1"
 
@@ -97,7 +97,7 @@ def test_net_totals_in_the_sellers_report_add_up_to_their_ledger_balances(cli, h
 
 def test_sellers_totals_include_card_orders_and_refunds_after_release(cli, harness):
     shop = CardShop(harness, fee_bps=1_000)
-    execute(harness, AddShop(shop=shop.id, refund_days=14))
+    execute(harness, UpdateShop(shop=shop.id, refund_days=14))
     shop.deposit(1_000)
     returned = shop.order(10_000)
     disputed = shop.order(5_000)

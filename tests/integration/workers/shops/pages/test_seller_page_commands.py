@@ -83,7 +83,7 @@ def test_page_cannot_be_enabled_until_the_upgrade_is_finalized(cli, harness, sho
 
 def test_scheduled_payouts_are_switched_on_and_off(cli, shop):
     def add(*options):
-        return cli("shop", "add", shop, *options, "--json").json.get("scheduled_payouts")
+        return cli("shop", "update", shop, *options, "--json").json.get("scheduled_payouts")
 
     assert cli("topology", "apply").exit_code == 0
     assert [add("--scheduled-payouts"), add(), add("--no-scheduled-payouts")] == [True, True, None]

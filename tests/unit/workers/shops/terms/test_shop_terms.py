@@ -66,7 +66,7 @@ def find_missing_places(name):
         "infra/postgres/tables/participants.py: add its column to shops": name in shops.c,
         f"{_STORE}: add it to Terms": is_term,
         f"{_STORE}: add it to Terms.reported": is_reported,
-        f"{_COMMANDS}: give AddShop an option of this name, with the default None": has_option,
+        f"{_COMMANDS}: give UpdateShop an option of this name, with the default None": has_option,
         f"{_COMMANDS}: add it to _describe": is_described,
         "holdfast/cli/commands/shops.py: add it to _OPTION_GROUPS": is_grouped,
         "holdfast/gateway/resources.py: add it to ShopTerms": name in ShopTerms.model_fields,
