@@ -463,7 +463,7 @@ END
     set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
     holdfast recover report
 - Once the statements cover the old machine's last day, and both operators agree, end the loss and resume payouts:
-    holdfast recover report && holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
+    holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
     holdfast audit --full && $as_operator holdfast payouts resume --why "all transfers are known"
 - Repeat lost erasures, and run holdfast doctor.
 END

@@ -41,7 +41,6 @@ RESTORE = read_commands("restore.md", "Restore on an empty machine")
 IMPORT = read_commands("restore.md", "Import a lost payout")
 RETURN = read_commands("restore-cases.md", "Return to the old machine")
 [END_THE_LOSS] = [command for command in RESTORE if "recover resume" in command]
-RESUME_ALONE = END_THE_LOSS.rpartition("&& ")[2]
 CONFIRM_THE_LIST = re.search(r"holdfast bank files confirm .*", (PAGES / "lost-connector.md").read_text())[0]
 
 _SETTINGS = "/etc/holdfast/machine.conf"
@@ -408,8 +407,8 @@ def import_payout(shell, payout):
 
 def assert_loss_stays_open(shell, finding):
     """Paste step 5 too early."""
-    printed = shell.type(END_THE_LOSS, exit_code=1)
-    assert finding in printed
+    assert "payouts cannot resume" in shell.type(END_THE_LOSS, exit_code=1)
+    assert finding in shell.type("holdfast recover report", exit_code=1)
     assert shell.machine.sql("SELECT count(*) FROM forgotten WHERE state <> 'ended'") == "1\n"
 
 
@@ -432,7 +431,7 @@ def recover_from_snapshot(world, shell, key, payouts):
     [owners_shell] = [command for command in RESTORE if "set-up.env" in command]
     shell.type(owners_shell)
     assert_loss_stays_open(shell, "payments_in_doubt")
-    assert "doubt" in shell.type(RESUME_ALONE, exit_code=1)
+    assert "doubt" in shell.type(END_THE_LOSS, exit_code=1)
 
     shell.machine.run("cat > /home/ada/received.csv", world.list_received_files().encode())
     shell.type(f"sudo -iu ada {CONFIRM_THE_LIST}")
@@ -442,9 +441,9 @@ def recover_from_snapshot(world, shell, key, payouts):
     assert_loss_stays_open(shell, first.payment.end_to_end_id)
     import_payout(shell, first)
     assert_loss_stays_open(shell, second.payment.end_to_end_id)
-    # Operators may override a finding, but not without seeing it. The pause still holds.
+    # Operators may override a finding, but only by naming it. The pause still holds.
     shell.left.remove(END_THE_LOSS)
-    printed = shell.type(RESUME_ALONE)
+    printed = shell.type(f"{END_THE_LOSS} --override transfer_unknown_to_us=1")
     assert f"overridden: transfer_unknown_to_us {second.payment.end_to_end_id}" in printed
     import_payout(shell, second)
     shell.type_the_rest()

@@ -67,6 +67,8 @@ def test_displaced_passkey_is_reported_and_the_thief_is_not_paid(system, postgre
 
     system.holdfast("seller", "freeze", shop.id, "robbed", "--reason=review", *WHY)
     system.holdfast("seller", "destination", "remove", shop.id, "robbed", "d-2", *WHY)
-    system.holdfast_of_the_owner(("recover", "resume", "--operator", "ada", "--second-operator", "ben", *WHY))
+    by_two = ("--operator", "ada", "--second-operator", "ben", *WHY)
+    overrides = ("--override=event_displaced=1", "--override=passkey_not_restored=1")
+    system.holdfast_of_the_owner(("recover", "resume", *overrides, *by_two))
     settled(shop, honest)
     assert [transfer["amount"] for transfer in system.transfers_at_bank()] == [1_000]

@@ -202,7 +202,9 @@ def test_lost_payout_with_an_unknown_withdrawal_id_is_charged_to_its_seller(site
     assert ACCOUNTS["s-a"] in file
 
     charge = ("--shop", shop.id, "--seller", "s-a", "--amount", "200.00 EUR")
-    system.holdfast_of_the_owner(("clawback", "add", *charge, *BY_TWO), RESUME)
+    system.holdfast_of_the_owner(("clawback", "add", *charge, *BY_TWO))
+    assert "--override transfer_unknown_to_us=1" in site.refuses(*RESUME)
+    system.holdfast_of_the_owner((*RESUME, "--override", "transfer_unknown_to_us=1"))
     site.deliver(statement)
     [(debit,)] = site.wait(lambda: sql(system, "SELECT statement_line FROM bank_debits"), "its debit")
     system.holdfast("book", "write-off", "sim", debit, *BY_TWO)

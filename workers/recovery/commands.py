@@ -5,6 +5,7 @@ from functools import partial
 from typing import Annotated
 from uuid import UUID
 
+from pydantic import AfterValidator
 from sqlalchemy import Connection
 
 from accounting.actions import fields
@@ -27,8 +28,9 @@ from workers.payout.pauses.commands import describe_remaining_stops, submit_wait
 from workers.payout.withdrawals import commands as payouts
 from workers.recovery import store
 from workers.recovery.data_loss_store import declare_loss, end_losses, find_losses
-from workers.recovery.decisions import Decision, concerns_payouts, is_among
+from workers.recovery.decisions import Decision, DiscrepancyKind, concerns_payouts, is_among
 from workers.recovery.high_water_store import find_server
+from workers.recovery.overrides import check_overrides, read_override
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
 from workers.recovery.restore_reconciliation import (
     describe_unresolved_loss,
@@ -99,17 +101,26 @@ class ResumeAfterDataLoss(Command):
     Resume the payouts that Holdfast stopped when it detected data loss in the database.
 
     Run `recover replay` and `recover report` first. A second operator is needed unless the replay was
-    complete and the database has every transfer that the bank made, with its outcome. Each finding that is
-    left is overridden: it is printed and recorded in the action log. So is a bank that did not answer. Nobody
-    can resume while payments are in doubt.
+    complete and the database has every transfer that the bank made, with its outcome. It refuses while the
+    report has findings other than credits, or the bank does not answer, unless --override names each. The
+    action log records what was overridden. Nobody can resume while payments are in doubt.
     """
 
     policy = Policy("recover resume", Approval.OWNER, "resuming payouts")
     example = "--why 'ticket 4711'"
 
+    overrides: Annotated[
+        tuple[Annotated[str, AfterValidator(read_override)], ...],
+        Option(
+            "--override",
+            metavar="KIND=COUNT",
+            help="Resume despite all findings of this kind, given their current count, or with `bank` despite"
+            " a bank that does not answer; repeatable.",
+        ),
+    ] = ()
     why: fields.RequiredReasonOption
 
-    _has_losses: bool = False
+    _examined_losses: frozenset[UUID] = frozenset()
     _unresolved: str | None = None
     _findings: Sequence[Decision] = ()
     # Why the bank's transfers were not compared.
@@ -118,7 +129,7 @@ class ResumeAfterDataLoss(Command):
     def prepare(self, session: CommandSession) -> None:
         with session.engine.connect() as connection:
             losses = find_losses(connection)
-        self._has_losses = bool(losses)
+        self._examined_losses = frozenset(loss.forgotten_id for loss in losses)
         self._unresolved = describe_unresolved_loss(losses)
         is_refused = session.approver is None and self._unresolved is not None
         if not losses or is_refused:
@@ -137,7 +148,7 @@ class ResumeAfterDataLoss(Command):
         return self._unresolved and f"{self._unresolved}; resuming payouts"
 
     def execute(self, context: Context) -> Result:
-        overrides = {
+        overridden = {
             "overridden": [
                 {"what": finding.what, "subject": finding.subject, "detail": finding.detail}
                 for finding in self._findings
@@ -145,32 +156,43 @@ class ResumeAfterDataLoss(Command):
             "bank_error": self._bank_error,
         }
         # A loss that was detected since `prepare` has not been examined, so it must stay open.
-        if not self._has_losses:
+        if not self._examined_losses:
             return Result(
-                {"losses": 0, "submitted": 0, **overrides},
+                {"losses": 0, "submitted": 0, **overridden},
                 "there is no unresolved data loss; nothing is changed",
             )
-        require_no_doubt(context.connection, "payouts cannot resume")
-        if set(find_debit_decisions(context.connection)) - set(self._findings):
-            raise CommandFailed(
-                "payouts cannot resume: a debit without a payment has just arrived; see"
-                " `holdfast recover report`"
-            )
+        self._refuse_unless_overridden(context.connection)
         ended = end_losses(
             context.work.connection, by=context.operator, second=context.approver, why=self.why
         )
         counts = submit_waiting(context.work, None)
-        context.record("forgetting_ended", "all shops", {"losses": ended, **counts, **overrides})
+        context.record("forgetting_ended", "all shops", {"losses": ended, **counts, **overridden})
         submitted = sum(counts.values())
         return Result(
-            {"losses": ended, "submitted": submitted, **overrides},
+            {"losses": ended, "submitted": submitted, **overridden},
             [
                 *self._describe_overrides(),
                 f"{ended} data losses are resolved: {submitted} payouts and refunds go to the bank now",
                 *describe_remaining_stops(context.connection),
             ],
-            warning=self._warning,
         )
+
+    def _refuse_unless_overridden(self, connection: Connection) -> None:
+        require_no_doubt(connection, "payouts cannot resume")
+        # The bank's list was incomplete if it was read during a doubt.
+        was_in_doubt = any(finding.what is DiscrepancyKind.IN_DOUBT for finding in self._findings)
+        has_new_loss = any(loss.forgotten_id not in self._examined_losses for loss in find_losses(connection))
+        if was_in_doubt or has_new_loss:
+            raise CommandFailed(
+                "payouts cannot resume: the data loss changed during the comparison; run the command again"
+            )
+        if set(find_debit_decisions(connection)) - set(self._findings):
+            raise CommandFailed(
+                "payouts cannot resume: a debit without a payment has just arrived; see"
+                " `holdfast recover report`"
+            )
+        if refusal := check_overrides(self.overrides, self._findings, self._bank_error):
+            raise CommandFailed(f"payouts cannot resume. {refusal}")
 
     def _describe_overrides(self) -> Iterator[str]:
         if self._bank_error is not None:
@@ -178,15 +200,6 @@ class ResumeAfterDataLoss(Command):
         for finding in self._findings:
             detail = "; ".join(finding.detail.splitlines())
             yield f"overridden: {finding.what} {finding.subject}: {detail}"
-
-    @property
-    def _warning(self) -> str | None:
-        if self._bank_error is None and not any(map(concerns_payouts, self._findings)):
-            return None
-        return (
-            "the data loss was ended without a clean report, so money may be paid twice. If you did not"
-            " intend that, run `holdfast payouts pause` now, and then `holdfast recover report`"
-        )
 
 
 class RebuildRollup(Command):

@@ -70,18 +70,22 @@ def _replay(owner, _harness):
     owner("recover", "replay", "--why", "too long", "--cancel")
 
 
+def _resume_without_bank(owner):
+    two = ("--operator", "ada", "--second-operator", "ben")
+    resumed = owner("recover", "resume", "--override", "bank", "--why", "all sent again", *two, "--json")
+    assert resumed.json["losses"] == 1
+
+
 def _resume(owner, harness):
     with harness.engine.begin() as connection:
         record_a_loss(connection)
-    two = ("--operator", "ada", "--second-operator", "ben")
-    assert owner("recover", "resume", "--why", "all sent again", *two, "--json").json["losses"] == 1
+    _resume_without_bank(owner)
 
 
 def _declare(owner, _harness):
     owner("recover", "declare", "--since", "2026-01-01T00:00:00Z", "--why", "a snapshot")
     owner("recover", "declare", "--since", "2999-01-01T00:00:00Z", "--why", "a typing error", exit_code=2)
-    two = ("--operator", "ada", "--second-operator", "ben")
-    assert owner("recover", "resume", "--why", "all sent again", *two, "--json").json["losses"] == 1
+    _resume_without_bank(owner)
 
 
 def _reseal(owner, harness):

@@ -8,17 +8,21 @@ from uuid import UUID
 import pytest
 from sqlalchemy import text
 
+from accounting.actions.context import CommandSession
+from accounting.errors import CommandFailed
+from infra.settings import Settings
 from tests.integration.command_support.command_runs import Holdfast
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.workers.payout.withdrawals.withdrawal_support import a_cooling_withdrawal, money
 from tests.workflow_support.banks import ScriptedBank
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import SellersPlatform, bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import Harness
 from workers.payout.bank import BankUnavailable
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.recovery import commands, restore_reconciliation
 from workers.recovery.data_loss_store import find_open_loss, mark_replayed
-from workers.recovery.decisions import Decision, DiscrepancyKind
+from workers.recovery.decisions import Decision, DiscrepancyKind, payments_in_doubt
 from workers.recovery.high_water_store import ListedAction
 from workers.recovery.restore_reconciliation import resolve_recovered_losses
 from workers.recovery.store import find_known_transfers
@@ -28,19 +32,20 @@ WHY = ("--why", "the shop said all again")
 TWO = ("--operator", "ada", "--second-operator", "bob")
 
 
-class NoBank:
-    """The transfer list of a bank that has made no transfers."""
+class BankList:
+    """A bank's list with the transfers that the module's database knows, and those in `listed`."""
 
-    def __init__(self) -> None:
+    def __init__(self, harness: Harness) -> None:
+        self.harness = harness
         self.listed: list[Any] = []
 
     def __call__(self, _settings: object) -> list[Any]:
-        return self.listed
+        return [*_matching_bank_list(self.harness), *self.listed]
 
 
 @pytest.fixture
-def listing(monkeypatch: pytest.MonkeyPatch) -> NoBank:
-    bank = NoBank()
+def listing(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> BankList:
+    bank = BankList(harness)
     monkeypatch.setenv("HOLDFAST_BANK_URL", "http://127.0.0.1:9")
     monkeypatch.setattr(restore_reconciliation, "list_transfers", bank)
     return bank
@@ -68,7 +73,7 @@ def test_data_loss_blocks_new_transfers_even_after_payouts_are_paused_and_resume
     cli: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     lose_data: Callable[..., UUID],
-    listing: NoBank,
+    listing: BankList,
 ) -> None:
     bank = ScriptedBank()
     harness = make_harness(bank)
@@ -92,7 +97,7 @@ def test_data_loss_blocks_new_transfers_even_after_payouts_are_paused_and_resume
 
 
 def test_doctor_audit_and_recovery_report_show_the_period_lost_in_a_restore(
-    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: BankList
 ) -> None:
     lose_data()
     with harness.engine.connect() as connection:
@@ -129,7 +134,7 @@ def test_payout_status_lists_each_global_stop_until_it_ends(cli, harness, lose_d
 
 
 def test_report_shows_each_senders_last_message_before_the_data_loss(
-    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: BankList
 ) -> None:
     shop = harness.a_shop()
     harness.send_orders(order_paid(shop, order_data()))
@@ -146,7 +151,7 @@ def test_report_shows_each_senders_last_message_before_the_data_loss(
 
 @pytest.mark.parametrize("known", [True, False])
 def test_lost_operator_actions_are_reported_and_resuming_needs_an_approver(
-    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: NoBank, *, known: bool
+    cli: Holdfast, harness: Harness, lose_data: Callable[..., UUID], listing: BankList, *, known: bool
 ) -> None:
     """
     A lost action can be dangerous: a key that was revoked in the period lost in the restore is
@@ -272,9 +277,8 @@ def test_resuming_prints_and_records_each_finding_that_it_overrides(cli, harness
         for id_ in lost
     ]
     findings = cli("recover", "report", "--json").json["decisions"]
-    ran = cli("recover", "resume", *WHY, *TWO)
+    ran = cli("recover", "resume", "--override", "transfer_unknown_to_us=2", *WHY, *TWO)
     assert ran.exit_code == 0
-    assert "holdfast payouts pause" in ran.err
     for id_ in lost:
         assert f"overridden: transfer_unknown_to_us {id_}: 200.00 EUR, settled at the bank\n" in ran.out
     assert ran.out.count("overridden: ") == len(findings)
@@ -286,7 +290,7 @@ def test_resuming_prints_and_records_each_finding_that_it_overrides(cli, harness
 
 
 @pytest.mark.parametrize(("cause", "exit_code_alone"), [("no answer", 1), ("set HOLDFAST_BANK_URL", 2)])
-def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
+def test_resuming_without_the_bank_needs_an_override_and_lists_the_databases_findings(
     cli, harness, lose_data, listing, monkeypatch, *, cause, exit_code_alone
 ):
     def fail(_bank):
@@ -300,12 +304,43 @@ def test_resuming_without_the_bank_warns_and_lists_the_databases_findings(
     with harness.engine.begin() as connection:
         mark_replayed(connection, lose_data(), by="relay")
     assert cli("recover", "resume", *WHY, "--operator", "ada").exit_code == exit_code_alone
-    ran = cli("recover", "resume", *WHY, *TWO)
+    refused = cli("recover", "resume", *WHY, *TWO)
+    assert refused.exit_code == 1
+    assert cause in refused.err
+    assert "`--override bank`" in refused.err
+    ran = cli("recover", "resume", "--override", "bank", *WHY, *TWO)
     assert ran.exit_code == 0
     assert f"overridden: the bank did not answer, so no transfer was compared: {cause}" in ran.out
     assert f"overridden: credit_without_order {credit['bank_reference']}" in ran.out
     assert "transfer_unknown_to_bank" not in ran.out
     assert recorded_resume(harness)["bank_error"].startswith(cause)
+
+
+@pytest.mark.parametrize("override", ["payments_in_doubt=1", "transfer_unknown_to_us", "all=1"])
+def test_invalid_override_is_refused(cli, override):
+    refused = cli("recover", "resume", "--override", override, *WHY, *TWO)
+    assert refused.exit_code == 2
+    assert "--override" in refused.err
+
+
+def test_loss_detected_after_the_comparison_stays_open(harness, lose_data, listing):
+    with harness.engine.begin() as connection:
+        mark_replayed(connection, lose_data(), by="relay")
+    resume = commands.ResumeAfterDataLoss(why="all is known")
+    settings = Settings.model_construct(bank_url="http://127.0.0.1:9")
+    resume.prepare(
+        CommandSession(engine=harness.engine, settings=settings, policy=resume.policy, why="", operator="ada")
+    )
+    lose_data()
+    with pytest.raises(CommandFailed, match="run the command again"):
+        execute(harness, resume)
+
+
+def test_comparison_made_while_payments_were_in_doubt_does_not_count(cli, lose_data, monkeypatch):
+    lose_data()
+    doubt = payments_in_doubt(None, is_listed=True)
+    monkeypatch.setattr(commands, "find_decisions", lambda _engine, _listing: (0, [doubt]))
+    assert "run the command again" in cli("recover", "resume", *WHY, *TWO).err
 
 
 def test_withdrawal_paid_in_the_period_lost_in_a_restore_cannot_be_rejected(cli, harness, lose_data, listing):

@@ -204,13 +204,13 @@ def test_unknown_debit_with_our_payment_id_stays_reported_after_a_write_off(mark
     assert find_debits(market) == [finding]
 
 
-def test_two_operators_can_resume_payouts_despite_an_unknown_debit_and_are_warned(market):
+def test_two_operators_can_resume_payouts_despite_an_unknown_debit_only_by_overriding_it(market):
     record_loss(market, Proof.COPY)
     market.end_day(debit(20_000))
     [finding] = find_debits(market)
-    result = market.succeed(*RESUME)
+    assert "--override debit_without_payment=1" in market.refusal(*RESUME)
+    result = market.succeed(*RESUME, "--override", "debit_without_payment=1")
     assert f"overridden: debit_without_payment {finding['subject']}: 200.00 EUR" in result.out
-    assert "paid twice" in result.err
     assert not is_stopped(market)
     assert find_debits(market) == []
 
