@@ -49,6 +49,7 @@ from holdfast.deploy.verifiers import check_password, make_verifier
 from holdfast.failures import database_failures
 from holdfast.launcher.catalogue import PROCESSES, Process
 from holdfast.schema import check_newer_schema, migration_failures, refuse_citus, upgrade_database
+from holdfast.upgrade_warnings import find_upgrade_warnings
 from infra import production
 from infra.database_hosts import conninfo_of
 from infra.files import read_text, write_whole
@@ -260,14 +261,18 @@ class Installation:
         return commands
 
     def find_warnings(self) -> list[str]:
-        """Return what is wrong with the servers' own settings, after the steps have run."""
+        """Return what an upgrade leaves unprotected, and what is wrong with the servers' own settings."""
         settings = self._settings[SET_UP]
-        of_senders = [] if self._newer_revision else self._api.find_sender_warnings()
+        warnings = []
+        if not self._newer_revision:
+            with self._as_owner() as connection:
+                warnings += find_upgrade_warnings(connection)
+            warnings += self._api.find_sender_warnings()
         with self._blaming(SET_UP), broker_failures(settings):
             findings = message_size_findings(str(settings.broker_url))
         if findings is None:
-            return [*of_senders, "max_message_size was not checked, because the broker blocks publishers"]
-        return [*of_senders, *(finding.detail for finding in findings)]
+            return [*warnings, "max_message_size was not checked, because the broker blocks publishers"]
+        return [*warnings, *(finding.detail for finding in findings)]
 
     def plan(self, ask_for_password: Callable[[str], str]) -> list[Step]:
         """

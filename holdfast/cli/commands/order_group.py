@@ -13,5 +13,6 @@ app = typer.Typer(
 )
 app.command("find")(orders.find)
 app.command("list")(orders.list_orders)
+app.command("undelivered")(orders.list_undelivered)
 add_command(app, "cancel", CancelOrder)
 add_command(app, "end-postponement", EndPostponement)

@@ -1,5 +1,6 @@
 """`holdfast order`: list and find orders."""
 
+from dataclasses import asdict
 from datetime import datetime
 from typing import Annotated
 
@@ -29,6 +30,7 @@ from ledger.waiting import OrderState, Why
 from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import OrderStatus
+from workers.query.records.undelivered_holds import find_undelivered_holds
 
 
 @example("--buyer b-7 --amount '12.50 EUR'")
@@ -170,6 +172,33 @@ def list_orders(
     )
     if page.next:
         print_line(f"there are more: --after {page.next[0]}")
+
+
+@example("--shop acme")
+def list_undelivered(
+    shop: OptionalShopOption = None,
+    *,
+    limit: LimitOption = 100,
+    offset: OffsetOption = 0,
+    json: JsonOption = False,
+) -> None:
+    """List the undelivered holds that will be released even without a delivery, the earliest first."""
+    with Environment(Resource.DATABASE).reading() as connection:
+        if shop is not None:
+            require_shop(connection, shop)
+        lift_time_outs(connection)
+        holds, _ = find_undelivered_holds(connection, shop, limit=limit, offset=offset)
+    if json:
+        print_json([asdict(hold) for hold in holds])
+        return
+    print_table(
+        ("shop", "order", "seller", "amount#", "release (UTC)"),
+        [
+            (hold.shop, hold.order, hold.seller, money(hold.amount, hold.currency), hold.release_at)
+            for hold in holds
+        ],
+    )
+    print_paging_hint(len(holds), limit=limit, offset=offset)
 
 
 def _describe_listed(order: OrderStatus) -> dict[str, object]:
