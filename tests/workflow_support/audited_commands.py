@@ -23,7 +23,8 @@ from infra.postgres.session import connection_arguments
 from infra.settings import read_schema
 from tests.workflow_support.schemas import in_schema
 
-# It has the tests of commands, and must cover every command without the other suites.
+# It has the tests of commands, and must cover every command without the other suites.from tests.workflow_support.dual_control import RETIRED
+
 SUITE = "system"
 # They write no rows.
 _NOTHING_TO_AUDIT = {"database roles", "topology apply", "topology prune"}
@@ -144,7 +145,7 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def never_audited() -> list[str]:
-    return sorted(all_policies().keys() - _NOTHING_TO_AUDIT - _audited)
+    return sorted(all_policies().keys() - _NOTHING_TO_AUDIT - RETIRED - _audited)
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
