@@ -21,10 +21,10 @@ from holdfast.cli import app as cli
 from holdfast.command_names import released_name
 from infra.postgres.session import connection_arguments
 from infra.settings import read_schema
+from tests.workflow_support.dual_control import RETIRED
 from tests.workflow_support.schemas import in_schema
 
-# It has the tests of commands, and must cover every command without the other suites.from tests.workflow_support.dual_control import RETIRED
-
+# It has the tests of commands, and must cover every command without the other suites.
 SUITE = "system"
 # They write no rows.
 _NOTHING_TO_AUDIT = {"database roles", "topology apply", "topology prune"}
