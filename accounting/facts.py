@@ -43,6 +43,11 @@ def is_open_hold_sql(hold: str) -> str:
     return f"{hold}.state IN ('held', 'frozen')"
 
 
+def awaits_delivery_sql(hold: str) -> str:
+    """The hold's release needs a delivery, and none is reported; never null."""
+    return f"({hold}.requires_delivery IS TRUE AND {hold}.delivered_at IS NULL)"
+
+
 def left_of_hold_sql(hold: str) -> str:
     """The hold's amount less the refunds and chargebacks deducted from it, before commission."""
     return f"({hold}.amount_minor - {hold}.refunded_minor)"

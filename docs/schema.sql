@@ -421,7 +421,9 @@ BEGIN
             NEW.postponed_until, least(OLD.postponed_until, pg_catalog.statement_timestamp()));
     END IF;
     NEW.release_at := greatest(
-        NEW.postponed_until, OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
+        NEW.postponed_until,
+        OLD.period_started_at,
+        OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
     ) + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
     RETURN NEW;
 END
@@ -782,8 +784,9 @@ BEGIN
         RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
     END IF;
     NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.released_at);
-    IF OLD.postponed_until IS NOT NULL AND OLD.released_at IS NULL THEN
-        NEW.release_at := NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
+    IF (OLD.postponed_until IS NOT NULL OR OLD.requires_delivery IS NOT NULL) AND OLD.released_at IS NULL THEN
+        NEW.release_at := greatest(NEW.delivered_at, OLD.period_started_at)
+            + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
     ELSIF OLD.delivery_days IS NOT NULL THEN
         NEW.release_at := least(
             OLD.release_at,
@@ -1868,22 +1871,24 @@ CREATE TABLE public.holds (
     postponed_until timestamp with time zone,
     postponed_by uuid[],
     requires_delivery boolean,
+    missed_deadline timestamp with time zone,
     CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
     CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
     CONSTRAINT holds_never_early_check CHECK ((released_at >= release_at)),
+    CONSTRAINT holds_never_undelivered_check CHECK (((requires_delivery IS NOT TRUE) OR (released_at IS NULL) OR ((delivered_at < released_at) IS TRUE))),
     CONSTRAINT holds_period_from_funding_check CHECK (
 CASE
-    WHEN starts_at_funding THEN ((funding = 'confirmed'::text) AND (delivery_days IS NULL))
+    WHEN starts_at_funding THEN ((funding = 'confirmed'::text) AND ((delivery_days IS NULL) OR (requires_delivery IS NOT NULL)))
     ELSE (period_started_at IS NULL)
 END),
     CONSTRAINT holds_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
     CONSTRAINT holds_refunded_check CHECK (((refunded_minor >= 0) AND (refunded_minor <= amount_minor))),
-    CONSTRAINT holds_release_at_check CHECK ((release_at = (
+    CONSTRAINT holds_release_at_check CHECK ((release_at = (GREATEST(period_started_at,
 CASE
-    WHEN ((postponed_until IS NOT NULL) AND (delivered_at < COALESCE(released_at, 'infinity'::timestamp with time zone))) THEN delivered_at
-    ELSE GREATEST(period_started_at, LEAST(delivered_at, GREATEST(postponed_until, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision)))))
-END + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
+    WHEN (((postponed_until IS NOT NULL) OR (requires_delivery IS NOT NULL)) AND (delivered_at < COALESCE(released_at, 'infinity'::timestamp with time zone))) THEN delivered_at
+    ELSE LEAST(delivered_at, GREATEST(postponed_until, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision))))
+END) + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
     CONSTRAINT holds_released_at_check CHECK (((state = 'released'::text) = (released_at IS NOT NULL))),
     CONSTRAINT holds_split_fee_check CHECK (((split_fee_minor >= 0) AND (split_fee_minor <= amount_minor))),
     CONSTRAINT holds_state_check CHECK ((state = ANY (ARRAY['held'::text, 'frozen'::text, 'released'::text, 'refunded'::text, 'cancelled'::text])))
@@ -2868,6 +2873,7 @@ CREATE TABLE public.shops (
     unpaid_days smallint DEFAULT 0 NOT NULL,
     require_passkey boolean DEFAULT false NOT NULL,
     postpone_days smallint DEFAULT '0'::smallint NOT NULL,
+    release_undelivered boolean DEFAULT false NOT NULL,
     CONSTRAINT shops_delivery_days_check CHECK (((delivery_days >= 1) AND (delivery_days <= 90))),
     CONSTRAINT shops_fee_bps_check CHECK (((fee_bps >= 0) AND (fee_bps <= 10000))),
     CONSTRAINT shops_funding_check CHECK ((funding = ANY (ARRAY['confirmed'::text, 'announced'::text]))),
@@ -4203,11 +4209,15 @@ CREATE INDEX holds_frozen_idx ON public.holds USING btree (shop_id) WHERE (state
 
 CREATE INDEX holds_of_seller_idx ON public.holds USING btree (shop_id, seller_id, currency, release_at) WHERE (state = ANY (ARRAY['held'::text, 'frozen'::text]));
 
+CREATE INDEX holds_overdue_delivery_idx ON public.holds USING btree (missed_deadline) WHERE ((state = 'held'::text) AND (requires_delivery IS TRUE) AND (delivered_at IS NULL) AND (missed_deadline IS NOT NULL));
+
 CREATE INDEX holds_refund_period_idx ON public.holds USING btree (refund_days, day_seconds, released_at) WHERE ((refund_days IS NOT NULL) AND (released_at IS NOT NULL));
 
 CREATE INDEX holds_refunded_idx ON public.holds USING btree (shop_id) WHERE (state = 'refunded'::text);
 
 CREATE INDEX holds_unbacked_idx ON public.holds USING btree (shop_id, currency) WHERE is_unbacked;
+
+CREATE INDEX holds_undelivered_idx ON public.holds USING btree (release_at) WHERE ((state = 'held'::text) AND (requires_delivery IS TRUE) AND (delivered_at IS NULL) AND (missed_deadline IS NULL));
 
 CREATE INDEX inbox_received_at_idx ON public.inbox USING brin (received_at) WITH (autosummarize='on');
 

@@ -136,6 +136,11 @@ def period_started_id(hold_id: UUID, funded_at: datetime) -> UUID:
     return derive_id(f"hold_scheduled:{_microseconds(funded_at)}", hold_id)
 
 
+def delivery_overdue_id(hold_id: UUID, deadline: datetime) -> UUID:
+    """Compute the id of a `delivery.overdue`; a postponed hold can miss several deadlines."""
+    return derive_id(f"delivery_overdue:{_microseconds(deadline)}", hold_id)
+
+
 def postponement_ended_id(shop_id: str, order_id: str, ended_at: datetime) -> UUID:
     """Compute the id of a `postponement.ended`; an order can be postponed again, and have several."""
     return key_id("postponement_ended", shop_id, order_id, str(_microseconds(ended_at)))

@@ -36,6 +36,7 @@ class Why(StrEnum):
     CHARGED_BACK = "charged_back"
     BANK_DEBIT = "bank_debit"
     DISPUTED = "disputed"
+    DELIVERY = "delivery"
     EXPOSURE = "exposure"
     SELLER_FROZEN = "seller_frozen"
     PEOPLE = "people"
@@ -69,6 +70,8 @@ class HoldFacts:
     is_due: bool
     # Due for so long that automatic processing should have released the hold.
     is_overdue: bool = False
+    # Its release needs a delivery, and none is reported.
+    awaits_delivery: bool = False
     # The shop has reached its exposure limit.
     awaits_room: bool = False
     # The seller is frozen: released money stays in the balance and is not paid out.
@@ -102,6 +105,7 @@ def why_hold_waits(backing: Backing, hold: HoldFacts) -> Why | None:
         [
             why_unbacked(backing) if is_open or hold.refund_waits else None,
             Why.DISPUTED if hold.state is HoldState.FROZEN else None,
+            Why.DELIVERY if hold.awaits_delivery and is_open else None,
             Why.EXPOSURE if hold.awaits_room and is_open else None,
             Why.SELLER_FROZEN if hold.seller_frozen and hold.state is not HoldState.REFUNDED else None,
             Why.PEOPLE if hold.refund_needs_people or (is_open and hold.is_overdue) else None,

@@ -157,6 +157,7 @@ Waits = Literal[
     "people",
     "provider_fee",
     "provider_deduction",
+    "delivery",
 ]
 
 
@@ -166,6 +167,8 @@ class HoldStatus(_Part):
 
     Refunds and chargebacks lower `kept`, as do the refunds and the open, lost or ended disputes that notices
     announce. It is 0 while a `dispute.opened` freezes the part, and while a transfer order awaits its money.
+
+    With `awaits_delivery`, it is not released before its `order.delivered`, whatever `release_at` is.
 
     `delayed_by` is given if an outage or a pause keeps the hold past `release_at`. It can then be disputed
     until `delayed_until`, which is absent while the pause lasts.
@@ -179,6 +182,7 @@ class HoldStatus(_Part):
     kept: int
     release_at: Moment
     why: Waits | None = None
+    awaits_delivery: bool | None = None
     delayed_by: Literal["outage", "pause"] | None = None
     delayed_until: Moment | None = None
 

@@ -261,6 +261,12 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "reason": "already_resolved",
         "detail": "this part is delivered, released, refunded or cancelled",
     },
+    "delivery.overdue": {
+        **_OF_HOLD,
+        "amount": 10000,
+        "currency": "CNY",
+        "deliver_by": "2026-12-21T08:00:01.204Z",
+    },
     "postponement.ended": {
         "order_id": "o-1",
         "holds": [{"hold_id": _HOLD_ID, "seller_id": "s-1", "release_at": "2027-01-12T09:30:02.517Z"}],

@@ -34,7 +34,7 @@ class Blocks(Enum):
     CARD_ORDER = auto()
     """The releases, refunds and sellers' withdrawals of the order with `provider_reference`."""
     POSTPONED_ORDER = auto()
-    """The same as `ORDER`, but only if its delivery is or can be postponed, and so may delay its release."""
+    """The same as `ORDER`, but only if it is released without a delivery, and one may delay that."""
     POSTPONEMENT = auto()
     """The late deliveries of the order `order_id`."""
     PAYMENT = auto()

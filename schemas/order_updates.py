@@ -42,7 +42,7 @@ class OrderPostponed(EventData):
     """
     The goods of `seller_ids`, by default of all sellers, will arrive later: a pre-order, or a delay.
 
-    Without a delivery, their protection period then starts at `deliver_by`. The date only moves later.
+    `deliver_by` becomes the deadline of their delivery. The date only moves later.
     """
 
     TYPE: ClassVar[str] = "order.postponed"

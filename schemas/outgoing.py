@@ -35,6 +35,12 @@ class HeldPart(BaseModel):
 
 
 class OrderHeld(OutgoingData):
+    """The order's money is held. A delivery or a later funding can move `release_at`, with `hold.scheduled`.
+
+    With `requires_delivery`, no hold is released before its `order.delivered`, and `release_at` assumes a
+    delivery at the deadline.
+    """
+
     TYPE: ClassVar[str] = "order.held"
     order_id: str
     event_id: str
@@ -42,6 +48,7 @@ class OrderHeld(OutgoingData):
     release_at: Moment
     funded: bool
     holds: tuple[HeldPart, ...]
+    requires_delivery: bool | None = None
     asked_again_by: str | None = None
     reply_only: bool | None = None
 
@@ -463,12 +470,16 @@ class HoldRestored(HoldReduced):
 
 
 class DisputeAccepted(_Answer):
-    """`change` is what happened to the dispute. For a notice's freeze, `event_id` is this event's own id."""
+    """`change` is what happened to the dispute. For a notice's freeze, `event_id` is this event's own id.
+
+    After a resolution, `warning` names the sellers whose money stays held until their `order.delivered`.
+    """
 
     TYPE: ClassVar[str] = "dispute.accepted"
     dispute_id: str
     order_id: str | None = None
     change: Literal["opened", "resolved"] | None = None
+    warning: str | None = None
 
 
 class DisputeRejected(_Answer):
@@ -579,8 +590,8 @@ class CreditRejected(OutgoingData):
 class HoldScheduled(OutgoingData):
     """The answer to a delivery, one per hold; or a hold's period has started with its order's funding.
 
-    After a funding, it answers no request, and `event_id` is its own id. Only a period from funding can get
-    several of these events; the latest `release_at` applies.
+    After a funding, it answers no request, and `event_id` is its own id. A transfer order's hold can get
+    several of these events, because a later funding starts its period again; the latest `release_at` applies.
     """
 
     TYPE: ClassVar[str] = "hold.scheduled"
@@ -597,6 +608,22 @@ class DeliveryRejected(OrderRejected):
     TYPE: ClassVar[str] = "delivery.rejected"
 
 
+class DeliveryOverdue(OutgoingData):
+    """A paid order's hold has had no `order.delivered` by its deadline, `deliver_by`.
+
+    Its `amount` stays held until you report the delivery, or refund all of it. After a postponement, the new
+    deadline gets another such event.
+    """
+
+    TYPE: ClassVar[str] = "delivery.overdue"
+    hold_id: str
+    order_id: str
+    seller_id: str
+    amount: int
+    currency: str
+    deliver_by: Moment
+
+
 class PostponedHold(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid")
     hold_id: str
@@ -605,9 +632,9 @@ class PostponedHold(BaseModel):
 
 
 class PostponementAccepted(OutgoingData):
-    """`holds` are the named holds that still await their delivery, each with its `release_at` without one.
+    """`holds` are the named holds that still await their delivery.
 
-    That time is unchanged for a hold whose deadline was already later.
+    Each `release_at` assumes a delivery at the deadline. It is unchanged if that was already later.
     """
 
     TYPE: ClassVar[str] = "postponement.accepted"
@@ -623,7 +650,7 @@ class PostponementRejected(OrderRejected):
 
 
 class PostponementEnded(OutgoingData):
-    """Operators have ended the postponement of `holds`. Each `release_at` leaves a full protection period."""
+    """Operators have ended the postponement of `holds`. Each `release_at` is a period after the deadline."""
 
     TYPE: ClassVar[str] = "postponement.ended"
     order_id: str
@@ -664,7 +691,7 @@ class FastHeldPart(Struct, frozen=True, gc=False):
     currency: str
 
 
-class FastOrderHeld(Struct, frozen=True, gc=False):
+class FastOrderHeld(Struct, frozen=True, gc=False, omit_defaults=True):
     """The fields of `OrderHeld`; `release_at` is in UTC."""
 
     order_id: str
@@ -673,6 +700,7 @@ class FastOrderHeld(Struct, frozen=True, gc=False):
     release_at: datetime
     funded: bool
     holds: Sequence[FastHeldPart]
+    requires_delivery: bool = False
 
 
 class FastHoldReleased(Struct, frozen=True, gc=False, omit_defaults=True):
@@ -752,6 +780,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         PostponementAccepted,
         PostponementRejected,
         PostponementEnded,
+        DeliveryOverdue,
         OrderClosed,
         CancellationRejected,
         BalanceReported,

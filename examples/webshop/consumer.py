@@ -12,7 +12,7 @@ from functools import partial
 from sqlalchemy import Connection, Engine
 
 from examples.books import Books
-from examples.webshop import cards, deliveries, outbox, shipping
+from examples.webshop import cards, outbox, shipping
 from examples.webshop.database import ACCOUNTS, connect, entries, handled_events, insert, insert_new
 from holdfast_client import Consumer, Event
 
@@ -28,13 +28,12 @@ def handle(engine: Engine, event: Event) -> None:
         rejection = event.data["reason"] if event.type.endswith(".rejected") else None
         if event.answer_to:
             outbox.record_answer(db, event.answer_to, rejection, outbox.time_of(event))
-        if rejection or "warning" in event.data:
+        if rejection or "warning" in event.data or event.type == "delivery.overdue":
             log.warning("%s: %s", event.type, event.data)
         if event.type == "order.held":
             cards.catch_up(db, event.data["order_id"])
         if event.type in {"order.held", "order.funded"}:
             shipping.list_parcels(db, event.data["order_id"], is_funded=event.type == "order.funded")
-            deliveries.report(db, event.data["order_id"])
 
 
 def keep_books(db: Connection, event: Event) -> None:

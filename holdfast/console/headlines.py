@@ -108,7 +108,7 @@ def _left_for_seller(hold: Row) -> int:
 
 def _waits(status: OrderStatus | WithdrawalStatus, history: History, state: str | None) -> str:
     waits = history.deferred or history.explain_wait(status.why)
-    if status.why == Why.PERIOD and isinstance(status, OrderStatus):
+    if status.why in {Why.DELIVERY, Why.PERIOD} and isinstance(status, OrderStatus):
         return _waits_for_period(status)
     if waits is None or status.state == "rejected":
         return ""

@@ -73,6 +73,7 @@ def _describe_share(hold: HoldStatus) -> dict[str, object]:
         "amount": hold.amount_minor,
         "refunded": hold.refunded_minor,
         "release_at": hold.release_at,
+        "awaits_delivery": hold.awaits_delivery,
         "state": hold.state,
     }
 

@@ -110,10 +110,13 @@ class Listed(Resource):
 
 
 class OrderShare(Resource):
+    """With `awaits_delivery`, it is not released before its `order.delivered`, whatever `release_at` is."""
+
     seller_id: str
     amount: int
     refunded: int
     release_at: Moment
+    awaits_delivery: bool
     state: ShareState
 
 
@@ -338,6 +341,7 @@ class ShopTerms(Resource):
     period_starts: str
     delivery_days: int
     postpone_days: int
+    release_undelivered: bool
     refund_days: int
     funding: str
     fee_bps: int

@@ -122,7 +122,6 @@ def find_holds(
         h.hold_id,
         h.order_id,
         *HELD_SALE_COLUMNS,
-        and_(h.delivery_days.is_not(None), h.delivered_at.is_(None)).label("awaits_delivery"),
         h.starts_at_funding,
         of_order("p.provider IS NOT NULL").label("is_card"),
     ).where(is_open_hold_of(link.shop_id, link.seller_id, currency), IS_UNPAID.is_(unpaid))

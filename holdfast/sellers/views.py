@@ -66,6 +66,8 @@ _TICK: Final = timedelta(microseconds=1)
 HOLD_WAITS: Final[Mapping[Why | None, str | None]] = {
     None: None,
     Why.PERIOD: None,
+    # The hold's `delivery` describes it.
+    Why.DELIVERY: None,
     # A freeze stops payouts, and not releases.
     Why.SELLER_FROZEN: None,
     Why.NO_CREDIT: "payment",
@@ -325,9 +327,7 @@ def _describe_hold(
         "net": sale.net,
         **break_down(sale),
         "release_at": row["release_at"],
-        "is_due": row["release_at"] <= now,
-        # For an open tab that still runs the previous release's script.
-        "awaits_delivery": row["awaits_delivery"],
+        "is_due": row["release_at"] <= now and not status.awaits_delivery,
         "delivery": status.delivery and asdict(status.delivery),
         "is_card": row["is_card"],
         "starts_at_funding": bool(row["starts_at_funding"]),

@@ -45,7 +45,7 @@ _DEBIT_STATE: Final = (
 HOLD_TERMS: Final = (
     "hold_id", "payment_id", "shop_id", "order_id", "seller_id", "amount_minor", "fee_bps", "currency",
     "protection_days", "day_seconds", "held_at", "release_at", "funding",
-    "split_fee_minor", "delivery_days", "refund_days", "starts_at_funding",
+    "split_fee_minor", "delivery_days", "refund_days", "starts_at_funding", "requires_delivery",
 )  # fmt: skip
 _PAYMENT_STATE: Final = (
     "funded_at",
@@ -171,7 +171,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 "refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at",
                 "awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked",
                 "period_started_at", "named_minor", "named_fee_minor",
-                "postponed_until", "postponed_by",
+                "postponed_until", "postponed_by", "missed_deadline",
             )
         },
         "refunds": {"u": _REFUND_STATE},
@@ -238,7 +238,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     # The relay only monitors: it records when it rescheduled or re-published something.
     "relay": {
         **_OF_WORKERS,
-        "holds": {"u": ("rearmed_at",)},
+        "holds": {"u": ("rearmed_at", "missed_deadline")},
         "pending_messages": {"u": ("due_at",)},
         "bank_statements": {"u": ("closed_at",)},
         "day_records": {

@@ -317,6 +317,7 @@ def explained(market):
     start_periods_at_delivery(harness, shop)
     card = {"order_id": "A-4", "currency": "EUR", "provider": "psp", "provider_reference": "pi_1"}
     harness.send_orders(order_paid(shop, order_data(splits={"ada": 60_00}, **card)))
+    start_periods_at_delivery(harness, shop, release_undelivered=True)
     pre_order = own.hold("ada", 500_00, "A-5", left="30 days")
     harness.send_buyer_requests(order_postponed(shop, pre_order, datetime.now(UTC) + timedelta(150)))
     return own
@@ -329,10 +330,16 @@ def test_held_orders_and_the_statement_explain_their_figures(open_tab, url, expl
     expect(phone.tab.locator(".hero dd").first).to_contain_text(re.compile("589.00"))
     rows = phone.tab.get_by_role("listitem")
     expect(rows.filter(has_text="A-3")).to_contain_text(re.compile(r"100.00.*40.00.*3.00.*57.00"))
+
+    def within(text):
+        return re.compile(phone.text_pattern(text).pattern.strip("^$"))
+
     for order_id, reason in (("A-4", "hold.card_too"), ("A-5", "hold.postponed")):
-        for text in ("hold.after_delivery", "hold.without_delivery", reason):
-            pattern = re.compile(phone.text_pattern(text).pattern.strip("^$"))
-            expect(rows.filter(has_text=order_id)).to_contain_text(pattern)
+        for text in ("hold.after_delivery", reason):
+            expect(rows.filter(has_text=order_id)).to_contain_text(within(text))
+    # Only the second order is released without a delivery.
+    expect(rows.filter(has_text="A-4")).not_to_contain_text(within("hold.without_delivery"))
+    expect(rows.filter(has_text="A-5")).to_contain_text(within("hold.without_delivery"))
     phone.check("30-held-orders")
     phone.open("/statement", "statement.title")
     for text, amount in (("totals.gross", "280.00"), ("totals.fees", "13.00"), ("totals.net", "235.00")):

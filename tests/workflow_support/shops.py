@@ -11,9 +11,9 @@ from workers.query.records.status import find_order_statuses
 from workers.shops.terms.commands import UpdateShop
 
 
-def start_periods_at_delivery(harness, shop_id):
-    """A period starts at delivery or after 30 days, which the shop can postpone by 180."""
-    execute(harness, UpdateShop(shop=shop_id, period_starts="delivery", postpone_days=180))
+def start_periods_at_delivery(harness, shop_id, **terms):
+    """A period starts at delivery, which is due in 30 days; the shop can postpone that by 180."""
+    execute(harness, UpdateShop(shop=shop_id, period_starts="delivery", postpone_days=180, **terms))
 
 
 class HandlerShop:

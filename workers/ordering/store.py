@@ -173,14 +173,16 @@ def find_card_order(
     return connection.execute(query, {"shop": shop_id, "provider": provider, "reference": reference}).first()
 
 
-def may_be_postponed(connection: Connection, shop_id: str, order_id: str) -> bool:
-    """Return whether an order has an undelivered hold that is postponed, or whose shop may postpone it."""
+def may_be_delayed_by_delivery(connection: Connection, shop_id: str, order_id: str) -> bool:
+    """Return whether an order has a hold that is released without a delivery, and that one could delay."""
     query = text("""
         SELECT EXISTS (
             SELECT FROM payments AS p JOIN holds AS h USING (payment_id)
             JOIN shops AS s ON s.shop_id = p.shop_id
             WHERE (p.shop_id, p.order_id) = (:shop, :order) AND h.delivery_days IS NOT NULL
-              AND h.delivered_at IS NULL AND (h.postponed_until IS NOT NULL OR s.postpone_days > 0))
+              AND h.delivered_at IS NULL
+              -- Before 0.13, only the delivery of a postponed hold started a later period.
+              AND coalesce(NOT h.requires_delivery, h.postponed_until IS NOT NULL OR s.postpone_days > 0))
     """)
     return bool(connection.scalar(query, {"shop": shop_id, "order": order_id}))
 

@@ -43,7 +43,7 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
         case Blocks.CARD_ORDER:
             return _of_card_order(connection, sender_id, data)
         case Blocks.POSTPONED_ORDER:
-            may_delay = store.may_be_postponed(connection, sender_id, data.order_id)
+            may_delay = store.may_be_delayed_by_delivery(connection, sender_id, data.order_id)
             return [order_subject(sender_id, data.order_id)] if may_delay else []
         case Blocks.POSTPONEMENT:
             return [postponement_subject(sender_id, data.order_id)]

@@ -39,6 +39,7 @@ from infra.rabbitmq.topology import (
     PAYOUT_PASSWORD,
 )
 from workers.escrow.holds.exposure_store import count_released_without_credit, find_fitting_again
+from workers.escrow.holds.missing_deliveries import report_overdue_deliveries
 from workers.escrow.holds.provider_fee_store import find_to_retry
 from workers.escrow.holds.store import try_mark_rescheduled
 from workers.escrow.notices.store import find_orders_to_update
@@ -425,6 +426,10 @@ def _resume_settlements(work: UnitOfWork, _scan: Round) -> None:
     resume_settlements(work, with_lines=True, cancelled=store.next_cancelled_window(work.connection))
 
 
+def _report_overdue_deliveries(work: UnitOfWork, _scan: Round) -> None:
+    report_overdue_deliveries(work, rows=_LIMIT)
+
+
 def _close_statements(work: UnitOfWork, _scan: Round) -> None:
     close_statements(work.connection)
 
@@ -450,6 +455,7 @@ JOBS: Final = (
     ScanPart("statement_entries", PAYOUT_BANK, _resume_lines, "unjudged_lines"),
     ScanPart("resolved_transfers", PAYOUT_BANK, _ask_about_ended),
     ScanPart("repeated_requests", None, _answer_again),
+    ScanPart("deliveries", None, _report_overdue_deliveries),
     ScanPart("statements", None, _close_statements),
     ScanPart("standing_rules", None, lambda work, scan: apply_standing_rules(work, scan.is_empty)),
 )

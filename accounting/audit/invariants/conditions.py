@@ -65,6 +65,7 @@ DUE_AT: Final = f"""(
 IS_RELEASABLE: Final = f"""(
     h.state = 'held' AND (coalesce(h.funding, s.funding) = 'announced' OR p.funded_at IS NOT NULL)
     AND p.charged_back_at IS NULL AND NOT {AWAITS_DEBIT}
+    AND (h.requires_delivery IS NOT TRUE OR h.delivered_at IS NOT NULL)
     -- The shop has reached its exposure limit.
     AND NOT (h.awaits_room IS TRUE AND p.funded_at IS NULL)
     AND {DUE_AT} <= greatest(h.release_at, statement_timestamp())

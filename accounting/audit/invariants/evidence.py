@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from accounting.audit.invariants.check import OVERLAP, Check, listed
-from accounting.audit.invariants.protection import deadline_sql
+from accounting.audit.invariants.protection import latest_end_sql
 from accounting.audit.invariants.signed_content import NOTICE_KEY
 from accounting.derived_ids import attempt_suffix, derived_id, key_id
 from ledger.accounts import HOUSE
@@ -120,9 +120,7 @@ _RESOLUTION: Final = key_id("answer:dispute.resolved", "r.shop_id", "r.dispute_i
 _POSTPONED_HOLDS: Final = """
     CROSS JOIN json_to_recordset(e.data -> 'holds') AS part(hold_id uuid, release_at timestamptz)
     LEFT JOIN holds AS r ON r.hold_id = part.hold_id"""
-_IS_NOT_DUE_EARLIER: Final = (
-    f"{deadline_sql('r')} + make_interval(secs => r.protection_days * r.day_seconds) >= part.release_at"
-)
+_IS_NOT_DUE_EARLIER: Final = f"{latest_end_sql('r')} >= part.release_at"
 _ENDINGS: Final = """
     SELECT hold_id, max(occurred_at) AS at
     FROM emitted CROSS JOIN json_to_recordset(data -> 'holds') AS part(hold_id uuid)

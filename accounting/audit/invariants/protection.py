@@ -14,17 +14,25 @@ _STARTED: Final = derived_id(
 
 
 def deadline_sql(h: str) -> str:
-    """SQL for when a hold's period starts if it is not delivered."""
+    """SQL for the deadline of a hold's delivery."""
     return f"""greatest({h}.postponed_until,
         {h}.held_at + make_interval(secs => coalesce({h}.delivery_days, 0) * {h}.day_seconds))"""
 
+
+def latest_end_sql(h: str) -> str:
+    """SQL for a hold's `release_at` as long as it is not delivered."""
+    return f"""(greatest({h}.period_started_at, {deadline_sql(h)})
+        + make_interval(secs => {h}.protection_days * {h}.day_seconds))"""
+
+
+_PERIOD: Final = "make_interval(secs => h.protection_days * h.day_seconds)"
 
 # For a postponed hold `h`: its event gives this deadline, and has the shop's request or operators behind it.
 _POSTPONEMENT_WAS_REPORTED: Final = f"""EXISTS (
     SELECT FROM events AS e
     CROSS JOIN json_to_recordset(e.data -> 'holds') AS part(hold_id uuid, release_at timestamptz)
     WHERE e.event_id = h.postponed_by[1] AND part.hold_id = h.hold_id AND h.delivery_days IS NOT NULL
-      AND part.release_at = {deadline_sql("h")} + make_interval(secs => h.protection_days * h.day_seconds)
+      AND part.release_at BETWEEN {deadline_sql("h")} + {_PERIOD} AND {latest_end_sql("h")}
       AND CASE e.type
           WHEN 'postponement.accepted' THEN (
               SELECT type = 'order.postponed' FROM inbox
@@ -36,20 +44,21 @@ _POSTPONEMENT_WAS_REPORTED: Final = f"""EXISTS (
 )"""
 
 # The evidence of a delivery is its answer, which is in the hash chain, and the shop's event in the inbox.
-# That of a start at funding is its event. It may come after the delivery's, and is then the later date.
+# That of a start at funding is its event. Either may come after the other, and then has the later date.
 _PROTECTION_PERIOD_IS_EXACT = f"""
     SELECT h.hold_id::text AS example,
            NOT (h.protection_days BETWEEN 3 AND 7
                 AND h.protection_days = p.protection_days
                 AND h.day_seconds = d.protection_day_seconds
-                AND h.release_at = make_interval(secs => h.protection_days * d.protection_day_seconds) + CASE
-                    WHEN h.postponed_until IS NOT NULL
+                AND h.release_at = {_PERIOD} + greatest(h.period_started_at, CASE
+                    WHEN (h.postponed_until IS NOT NULL OR h.requires_delivery IS NOT NULL)
                          AND h.delivered_at < coalesce(h.released_at, 'infinity')
                     THEN h.delivered_at
-                    ELSE greatest(h.period_started_at, least(h.delivered_at, {deadline_sql("h")})) END
+                    ELSE least(h.delivered_at, {deadline_sql("h")}) END)
                 AND CASE WHEN h.postponed_until IS NULL THEN true ELSE {_POSTPONEMENT_WAS_REPORTED} END
                 AND CASE WHEN h.period_started_at IS NULL THEN true ELSE coalesce((
-                    SELECT h.starts_at_funding AND CAST(e.data ->> 'release_at' AS timestamptz) = h.release_at
+                    SELECT h.starts_at_funding
+                           AND CAST(e.data ->> 'release_at' AS timestamptz) = h.period_started_at + {_PERIOD}
                     FROM events AS e WHERE e.event_id = {_STARTED}), false) END
                 AND CASE WHEN h.delivered_at IS NULL THEN true ELSE h.delivered_at >= h.held_at AND coalesce((
                     SELECT CAST(e.data ->> 'release_at' AS timestamptz) BETWEEN h.release_at
@@ -100,6 +109,7 @@ _NO_HOLD_RELEASED_EARLY = f"""
     SELECT h.hold_id::text AS example,
            h.released_at < h.release_at OR coalesce(p.booked_at < h.release_at, false)
            OR coalesce(p.booked_at <> h.released_at, false)
+           OR h.requires_delivery IS TRUE AND (h.delivered_at < h.released_at) IS NOT TRUE
            OR CASE WHEN h.starts_at_funding THEN {_WAS_UNFUNDED_IN_PERIOD} ELSE false END AS broken
     FROM holds AS h
     LEFT JOIN postings AS p ON p.cause_id = h.hold_id AND p.kind = '{PostingKind.RELEASED}'

@@ -60,15 +60,18 @@ _FEES_ARE_OF_THE_TERMS = f"""
         SELECT subject AS shop_id, acted_at,
                CAST(details -> 'before' ->> 'fee_bps' AS integer) AS old,
                CAST(details -> 'after' ->> 'fee_bps' AS integer) AS new,
-               {_days_of("details -> 'before'")} AS old_days, {_days_of("details -> 'after'")} AS new_days
+               {_days_of("details -> 'before'")} AS old_days, {_days_of("details -> 'after'")} AS new_days,
+               details -> 'before' -> 'release_undelivered' IS NOT NULL AS old_undelivered,
+               details -> 'after' -> 'release_undelivered' IS NOT NULL AS new_undelivered
         FROM operator_actions WHERE action = 'shop_terms_changed'
     ),
     fee_holds AS (
-        SELECT h.*, s.fee_bps AS terms_bps,
+        SELECT h.*, s.fee_bps AS terms_bps, s.release_undelivered AS terms_undelivered,
                ARRAY[CASE s.period_starts WHEN 'delivery' THEN s.delivery_days ELSE 0 END, s.refund_days,
                      CASE s.period_starts WHEN 'funding' THEN 1 ELSE 0 END] AS terms_days,
                ARRAY[coalesce(h.delivery_days, 0), coalesce(h.refund_days, 0)]
-                   || CASE WHEN h.starts_at_funding THEN ARRAY[1] WHEN p.provider IS NULL THEN ARRAY[0] END
+                   || CASE WHEN h.starts_at_funding AND h.delivery_days IS NULL THEN ARRAY[1]
+                           WHEN p.provider IS NULL THEN ARRAY[0] END
                    AS days,
                -- A card order's period starts at once, so the last of its shop's terms does not apply.
                CASE WHEN p.provider IS NULL THEN 3 ELSE 2 END AS width,
@@ -92,6 +95,14 @@ _FEES_ARE_OF_THE_TERMS = f"""
                    SELECT FROM changes
                    WHERE changes.shop_id = fee_holds.shop_id
                      AND days IN (old_days[1 : width], new_days[1 : width])
+                     AND acted_at BETWEEN held_at - {OVERLAP} AND held_at + {OVERLAP}))
+           OR (requires_delivery IS FALSE AND NOT coalesce(
+                   (SELECT old_undelivered FROM changes
+                    WHERE changes.shop_id = fee_holds.shop_id AND acted_at > held_at
+                    ORDER BY acted_at LIMIT 1), terms_undelivered)
+               AND NOT EXISTS (
+                   SELECT FROM changes
+                   WHERE changes.shop_id = fee_holds.shop_id AND (old_undelivered OR new_undelivered)
                      AND acted_at BETWEEN held_at - {OVERLAP} AND held_at + {OVERLAP}))
            OR (fee_bps <> coalesce(
                    (SELECT old FROM changes WHERE changes.shop_id = fee_holds.shop_id AND acted_at > held_at

@@ -57,7 +57,7 @@ from workers.shops.terms.commands import UpdateShop
 
 _OPTION_GROUPS = {
     "Protection period": (
-        "protection_days", "period_starts", "delivery_days", "postpone_days",
+        "protection_days", "period_starts", "delivery_days", "postpone_days", "release_undelivered",
         "funding", "exposure",
     ),
     "Commission, refunds and sellers": (

@@ -161,6 +161,10 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         " respond.",
         forms={None: {"dispute-resolve": "Resolve"}, "freeze": {"dispute-resolve": "End the freeze"}},
     ),
+    TaskKind.DELIVERIES: _Wording(
+        "Follow up overdue deliveries",
+        "Their money stays held. Ask the shop to report or postpone the delivery, or to refund the buyer.",
+    ),
     TaskKind.QUARANTINE: _Wording(
         "Replay or discard messages", "They could not be processed.", "/quarantine"
     ),

@@ -149,6 +149,8 @@ payments = Table(
 )
 
 
+_AWAITS_DELIVERY = "state = 'held' AND requires_delivery IS TRUE AND delivered_at IS NULL"
+
 # Each seller's share of an order in escrow, with its terms, state and release time.
 #
 # An ordinary hold has three versions: created, with its period started by funding, and released.
@@ -182,7 +184,7 @@ holds = Table(
     Column("funding", Text, nullable=True),
     # The split's own fee on the whole amount; it replaces `fee_bps`.
     Column("split_fee_minor", BigInteger, nullable=True),
-    # The period starts at delivery, at the latest this many days after `held_at`. Null: it starts at once.
+    # The period starts at delivery, which is due this many days after `held_at`. Null: it starts at once.
     Column("delivery_days", SmallInteger, nullable=True),
     # When the first delivery was booked. The trigger `holds_delivered` sets it, and moves `release_at`.
     moment("delivered_at", nullable=True),
@@ -192,7 +194,7 @@ holds = Table(
     moment("allowed_at", nullable=True),
     # It was due but could not be released. The next attempt that finds it releasable sets `allowed_at`.
     Column("was_blocked", Boolean, nullable=True),
-    # The period starts whenever the order becomes funded. Null for other terms, and for card orders.
+    # The period starts again whenever the order becomes funded. Null for other terms, and for card orders.
     Column("starts_at_funding", Boolean, nullable=True),
     # The last funding after `held_at`. The trigger `holds_funded` sets it, and moves `release_at`.
     moment("period_started_at", nullable=True),
@@ -204,10 +206,14 @@ holds = Table(
     moment("postponed_until", nullable=True),
     # The last 20 events that reported such a date, newest first: `postponement.accepted` or `.ended`.
     Column("postponed_by", ARRAY(Uuid), nullable=True),
-    # Whether the release needs a delivery, even after the deadline.
+    # Whether the release needs a delivery, even after the deadline. Null if the period does not start at
+    # delivery, and in holds from before 0.13, whose period a delivery after the deadline does not restart.
     Column("requires_delivery", Boolean, nullable=True),
+    # The deadline that `delivery.overdue` has reported. A postponement clears it.
+    moment("missed_deadline", nullable=True),
     CheckConstraint(
-        "CASE WHEN starts_at_funding THEN funding = 'confirmed' AND delivery_days IS NULL"
+        "CASE WHEN starts_at_funding"
+        " THEN funding = 'confirmed' AND (delivery_days IS NULL OR requires_delivery IS NOT NULL)"
         " ELSE period_started_at IS NULL END",
         name="period_from_funding",
     ),
@@ -219,16 +225,21 @@ holds = Table(
     CheckConstraint("fee_minor BETWEEN 0 AND amount_minor - refunded_minor", name="fee"),
     CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
     CheckConstraint(
-        "release_at = CASE WHEN postponed_until IS NOT NULL"
+        "release_at = greatest(period_started_at,"
+        " CASE WHEN (postponed_until IS NOT NULL OR requires_delivery IS NOT NULL)"
         " AND delivered_at < coalesce(released_at, 'infinity')"
-        " THEN delivered_at ELSE greatest(period_started_at, least(delivered_at, greatest(postponed_until,"
-        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds)))) END"
+        " THEN delivered_at ELSE least(delivered_at, greatest(postponed_until,"
+        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds))) END)"
         " + make_interval(secs => protection_days * day_seconds)",
         name="release_at",
     ),
     CheckConstraint("(state = 'released') = (released_at IS NOT NULL)", name="released_at"),
     # The core guarantee, enforced by the database: no hold is released early.
     CheckConstraint("released_at >= release_at", name="never_early"),
+    CheckConstraint(
+        "requires_delivery IS NOT TRUE OR released_at IS NULL OR (delivered_at < released_at) IS TRUE",
+        name="never_undelivered",
+    ),
     # One hold per split; also finds an order's holds. Entries: 3, as in the primary key.
     UniqueConstraint("payment_id", "seller_id"),
     # The API's list of orders, and a shop's open holds. Entries: 3.
@@ -254,7 +265,19 @@ holds = Table(
         "released_at",
         postgresql_where=text("refund_days IS NOT NULL AND released_at IS NOT NULL"),
     ),
+    # The search for missed deadlines. Entries: 1 if the release needs a delivery.
+    Index(
+        "holds_undelivered_idx",
+        "release_at",
+        postgresql_where=text(f"{_AWAITS_DELIVERY} AND missed_deadline IS NULL"),
+    ),
     # An ordinary hold enters none of the rest.
+    # The to-do list's overdue deliveries.
+    Index(
+        "holds_overdue_delivery_idx",
+        "missed_deadline",
+        postgresql_where=text(f"{_AWAITS_DELIVERY} AND missed_deadline IS NOT NULL"),
+    ),
     # Holds that wait for headroom under the exposure limit.
     Index(
         "holds_awaiting_room_idx",

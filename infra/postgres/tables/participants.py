@@ -83,6 +83,8 @@ shops = Table(
     Column("require_passkey", Boolean, nullable=False, server_default=text("false")),
     # How far beyond `delivery_days` the shop may postpone a delivery. It applies to existing holds too.
     Column("postpone_days", SmallInteger, nullable=False, server_default="0"),
+    # Whether a period that starts at delivery starts at the deadline if none is reported.
+    Column("release_undelivered", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint("period_starts IN ('payment', 'funding', 'delivery')", name="period_starts"),
     CheckConstraint("period_starts <> 'funding' OR funding = 'confirmed'", name="period_from_funding"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),

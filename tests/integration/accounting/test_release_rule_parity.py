@@ -22,7 +22,9 @@ _IS_RELEASABLE = text(f"""
     SELECT {is_releasable_sql("hold", "payment", "shop")}, {is_backed_sql("hold", "payment", "shop")}
     FROM (SELECT CAST(:funding AS text) AS funding) AS shop,
          (SELECT CAST(NULL AS text) AS funding, CAST(:state AS text) AS state,
-                 CAST(:over_limit AS boolean) AS awaits_room, '' AS shop_id, now() AS release_at) AS hold,
+                 CAST(:over_limit AS boolean) AS awaits_room, '' AS shop_id, now() AS release_at,
+                 CAST(:requires AS boolean) AS requires_delivery,
+                 CAST(:delivered AS timestamptz) AS delivered_at) AS hold,
          (SELECT CAST(:funded AS timestamptz) AS funded_at, CAST(:taken AS timestamptz) AS charged_back_at,
                  CAST(:missing AS bigint) AS missing_minor, 0 AS shared_minor,
                  gen_random_uuid() AS payment_id, 'R' AS reference_key, 'R' AS bank_reference,
@@ -43,15 +45,19 @@ def test_python_and_sql_release_the_same_holds(
     }
     row = {"funding": funding.value, "funded": funded_at, "taken": taken_at, "missing": missing}
     with engine.connect() as connection:
-        for state, over_limit in product(HoldState, (None, False, True)):
-            releasable, backed = connection.execute(
-                _IS_RELEASABLE, row | {"state": state.value, "over_limit": over_limit}
-            ).one()
+        flags = (None, False, True)
+        for state, over_limit, requires, delivered in product(HoldState, flags, flags, (None, NOW)):
+            of_hold = {"state": state.value, "over_limit": over_limit}
+            of_hold |= {"requires": requires, "delivered": delivered}
+            releasable, backed = connection.execute(_IS_RELEASABLE, row | of_hold).one()
+            awaits_delivery = bool(requires) and delivered is None
             terms = (Commission(100, 0), NOW - timedelta(days=1), funding)
-            hold = Hold(uuid4(), "shop", "o", "s", "CNY", state, 100, *terms, **facts)
+            hold = Hold(
+                uuid4(), "shop", "o", "s", "CNY", state, 100, *terms, **facts, awaits_delivery=awaits_delivery
+            )
             decided = decide_release(hold, now=NOW, confirmed_until=NOW, within_limit=not over_limit)
             # Never null: NOT of it would lose the row.
-            assert releasable is isinstance(decided, Release), (state, over_limit)
+            assert releasable is isinstance(decided, Release), of_hold
             assert backed is is_backed(announced=funding is Funding.ANNOUNCED, **facts)
 
 
@@ -62,7 +68,9 @@ _EVERY_CASE = """
          (SELECT *, '' AS shop_id, now() AS release_at FROM (
               VALUES (NULL, 'held', NULL), ('announced', 'held', false), ('bank', 'held', NULL),
                      ('announced', 'held', true), (NULL, 'frozen', NULL), (NULL, 'released', NULL)
-         ) AS h(funding, state, awaits_room)) AS h,
+         ) AS h(funding, state, awaits_room), (
+              VALUES (NULL, NULL), (false, NULL), (true, NULL), (true, now())
+         ) AS delivery(requires_delivery, delivered_at)) AS h,
          (SELECT 1 AS payment_id, 'r 1' AS bank_reference, 0 AS shared_minor, {by_transfer}, *
           FROM (VALUES ('R1'), (NULL)) AS keyed(reference_key), (VALUES (0), (40)) AS part(missing_minor),
                (VALUES (2), (NULL)) AS settled(settled_by),

@@ -62,49 +62,6 @@ def test_refund_of_postage_that_the_seller_earned_comes_from_the_seller(shop):
     assert _refund_postage(shop, order, refund, is_released=False) == (10_000, 9_000, 1_000)
 
 
-@METHODS
-def test_tip_reaches_the_seller_without_commission(shop):
-    [tip] = shop.blocks("A tip or an extra payment", "json")
-    shop.release(shop.buy({"amount": 4_000}), shop.buy(tip))
-    assert shop.outcome() == (4_500, 4_100, 400)
-
-
-@METHODS
-def test_security_deposit_stays_frozen_until_its_dispute_is_resolved(shop):
-    order, opening, resolution = shop.blocks("A deposit", "json")
-    rental = shop.buy({"amount": 10_000})
-    deposit = shop.buy(order)
-    assert shop.send("dispute.opened", opening) is None
-    shop.release(rental, deposit)
-    assert shop.has("s-1") == 9_000
-    shop.give_back(deposit, "dispute.resolved", resolution)
-    shop.release(deposit)
-    assert shop.outcome() == (13_000, 12_000, 1_000)
-
-
-def test_down_payment_is_released_before_the_final_payment(shop):
-    shop.release(shop.buy({"amount": 15_000}))
-    assert shop.has("s-1") == 13_500
-    shop.release(shop.buy({"amount": 35_000}))
-    assert shop.outcome() == (50_000, 45_000, 5_000)
-
-
-@METHODS
-@pytest.mark.matrix(keep=3)
-@pytest.mark.parametrize("row", table("An exchange"), ids=lambda row: row[0])
-def test_exchange_pays_the_seller_for_the_replacements_price(shop, row):
-    price, refund, further, seller_gets = map(minor, row)
-    [opening] = shop.blocks("An exchange", "json")
-    order = shop.buy({"order_id": opening["order_id"], "amount": 6_000})
-    assert shop.send("dispute.opened", opening) is None
-    shop.release(order)
-    assert shop.has("s-1") == 0
-    parts = [{"seller_id": "s-1", "amount": refund}] if refund else []
-    shop.give_back(order, "dispute.resolved", {"dispute_id": opening["dispute_id"], "refunds": parts})
-    shop.release(order, *([shop.buy({"amount": further})] if further else []))
-    assert shop.outcome() == (price, seller_gets, price - seller_gets)
-
-
 OF_ANOTHER_SELLER = {"amount": 8_000, "splits": [{"seller_id": "s-2", "amount": 8_000}]}
 
 

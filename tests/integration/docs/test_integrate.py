@@ -72,7 +72,6 @@ def test_delivery_reported_before_the_buyer_pays_does_not_shorten_the_protection
     guide.report_delivery("o-1", "s-1")
     go_to_day(shop, clock, 8)
     shop.entry(10_000, order["bank_reference"])
-    guide.report_delivery("o-1", "s-1")
     go_to_day(shop, clock, 14)
     assert shop.has("s-1") == 0
     go_to_day(shop, clock, 16)
@@ -90,15 +89,18 @@ def test_delivery_of_a_refunded_part_raises_no_error(shop, guide):
 
 def test_dispute_leaves_the_other_sellers_part_unfrozen(shop, guide, clock):
     shop.buy(CART)
+    guide.report_delivery("o-1", "s-1")
+    guide.report_delivery("o-1", "s-2")
     guide.open_dispute("x-1", "o-1", "s-1", "It came broken.")
-    go_to_day(shop, clock, 37)
+    go_to_day(shop, clock, 7)
     assert shop.has("s-1") == 0
     assert shop.has("s-2") == 3_600
 
 
 def test_rejected_dispute_raises_an_alert(shop, guide, clock, caplog):
     shop.buy(CART)
-    go_to_day(shop, clock, 37)
+    guide.report_delivery("o-1", "s-1")
+    go_to_day(shop, clock, 7)
     guide.open_dispute("x-1", "o-1", "s-1", "It came broken.")
     [alert] = alerts(caplog)
     assert "not_refundable" in alert

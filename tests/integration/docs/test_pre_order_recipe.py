@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.integration.docs.recipe_support import METHODS, Shop
-from tests.integration.workers.escrow.lifecycle_support import clock, engine, passes
+from tests.integration.workers.escrow.lifecycle_support import change_terms, clock, engine, passes
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 
@@ -17,6 +17,7 @@ def shop(make_harness, method, clock, holdfast, topology):
     """Return the shop, with a period of three days, 92 days before the page's `deliver_by`."""
     clock.set(datetime(2027, 3, 1, tzinfo=UTC))
     shop = Shop(make_harness(ScriptedBank(submit=[SETTLED])), method)
+    change_terms(shop.harness, shop.id, period_starts="delivery")
     assert shop.run(holdfast, "A pre-order").exit_code == 0
     return shop
 
@@ -48,7 +49,7 @@ def test_the_other_sellers_of_a_cart_are_paid_as_usual(shop, clock):
     splits = [{"seller_id": "s-1", "amount": 50_000}, {"seller_id": "s-2", "amount": 2_000}]
     shop.buy({"order_id": "o-2", "amount": 52_000, "splits": splits})
     assert shop.send("order.postponed", postponement | {"seller_ids": ["s-1"]}) is None
-    assert withdrawable_after(shop, clock, 33) == 0
+    assert shop.send("order.delivered", {"order_id": "o-2", "seller_ids": ["s-2"]}) is None
+    assert withdrawable_after(shop, clock, 3) == 0
     assert shop.has("s-2") == 1_800
-    # Nobody reports a delivery, so the period starts at `deliver_by`.
-    assert [withdrawable_after(shop, clock, days) for days in (61, 1)] == [0, 45_000]
+    assert withdrawable_after(shop, clock, 100) == 0

@@ -52,9 +52,15 @@ TERMS = st.fixed_dictionaries(
         "period_starts": st.sampled_from(["payment", "delivery"]),
         # One timer covers the whole wait.
         "delivery_days": st.sampled_from([1, 20]),
+        "release_undelivered": st.booleans(),
         "refund_days": st.sampled_from([60, 2, 0]),
     }
 )
+
+
+def _as_recorded(terms):
+    """An operator action leaves out a flag that is off."""
+    return {name: value for name, value in terms.items() if value is not False}
 
 
 class OrdersAndCredits(TimePasses):
@@ -74,7 +80,7 @@ class OrdersAndCredits(TimePasses):
         changes = ", ".join(f"{name} = :{name}" for name in terms)
         self.harness.execute(f"UPDATE shops SET {changes} WHERE shop_id = :s", s=self.shop, **terms)
         if before != terms:
-            details = {"before": before, "after": terms}
+            details = {"before": _as_recorded(before), "after": _as_recorded(terms)}
             with self.engine.begin() as connection:
                 record_actions(
                     connection,
@@ -123,7 +129,7 @@ class OrdersAndCredits(TimePasses):
             ).total_seconds()
             for event in emitted
             if event.type == "hold.scheduled"
-        } == {seller: order.holds[seller].release_at for seller in scheduled}
+        } == {seller: order.holds[seller].reported_release_at for seller in scheduled}
 
     @step(when=lambda self: self.books.orders, pick=PICK)
     def an_order_is_cancelled(self, pick: int) -> None:

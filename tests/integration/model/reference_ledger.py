@@ -22,8 +22,12 @@ class Hold:
     rate: Fraction
     release_at: int
     refund_seconds: int
+    starts_at_delivery: bool
+    needs_delivery: bool
     released_at: int = 0
     delivered: bool = False
+    # What the answer to its first delivery said.
+    reported_release_at: int = 0
     state: str = "held"
     refunded: int = 0
     fee: int = 0
@@ -118,7 +122,8 @@ class ReferenceLedger:
 
     def announce(self, data: dict[str, Any]) -> Order:
         terms = self.terms
-        latest_start = self.now + DAY * terms["delivery_days"] * (terms["period_starts"] == "delivery")
+        starts_at_delivery = terms["period_starts"] == "delivery"
+        latest_start = self.now + DAY * terms["delivery_days"] * starts_at_delivery
         holds = {
             part["seller_id"]: Hold(
                 part["amount"],
@@ -127,6 +132,8 @@ class ReferenceLedger:
                 else Fraction(terms["fee_bps"], 10_000),
                 latest_start + self.period_seconds,
                 DAY * terms["refund_days"],
+                starts_at_delivery=starts_at_delivery,
+                needs_delivery=starts_at_delivery and not terms.get("release_undelivered"),
             )
             for part in data["splits"]
         }
@@ -153,6 +160,7 @@ class ReferenceLedger:
             order.credits = [data["amount"]]
             order.charged_back = False
             self._restore(order)
+            self._start_periods_at_funding(order)
         return self._continue_after_credit(order)
 
     def debit(self, data: dict[str, Any]) -> None:
@@ -171,6 +179,7 @@ class ReferenceLedger:
         for order in orders:
             order.credits = [order.data["amount"]]
             order.shared_credit = credit
+            self._start_periods_at_funding(order)
 
     def reverse_split(self, credit: dict[str, Any]) -> None:
         for order in self.orders:
@@ -221,7 +230,9 @@ class ReferenceLedger:
         for seller in scheduled:
             hold = order.holds[seller]
             if not hold.delivered:
-                hold.release_at = min(hold.release_at, max(self.now, order.held_at) + self.period_seconds)
+                if hold.starts_at_delivery and hold.state != "released":
+                    hold.release_at = self.now + self.period_seconds
+                hold.reported_release_at = hold.release_at
                 hold.delivered = True
         return scheduled
 
@@ -259,7 +270,8 @@ class ReferenceLedger:
             # An unmatched debit could be the reversal of its credit.
             may = may and not self.early_debits[order.data["bank_reference"]]
             for seller, hold in order.holds.items():
-                due = hold.release_at <= self.now - overdue_by
+                is_undelivered = hold.needs_delivery and not hold.delivered
+                due = hold.release_at <= self.now - overdue_by and not is_undelivered
                 if may and due and hold.state == "held" and (sellers is None or seller in sellers):
                     hold.state = "released"
                     hold.released_at = self.now
@@ -434,6 +446,12 @@ class ReferenceLedger:
                 hold.fee = fee
             elif taken:
                 hold.state = "frozen" if hold.disputes else "held"
+
+    def _start_periods_at_funding(self, order: Order) -> None:
+        """Unless the shop needs no credit, a period from delivery starts no earlier than the money comes."""
+        for hold in order.holds.values():
+            if hold.starts_at_delivery and hold.state != "released" and not self.announced:
+                hold.release_at = max(hold.release_at, self.now + self.period_seconds)
 
     def _continue_after_credit(self, order: Order) -> list[AtBank]:
         """Release holds that waited only for the bank's credit; return the refunds that waited for it."""

@@ -99,11 +99,9 @@ def test_delivery_starts_the_protection_period_only_for_the_seller_who_delivered
 def test_delivery_confirmed_by_the_seller_does_not_start_the_protection_period(shop, order, go_to_day):
     pay(shop, order)
     response = confirm(shop, order, "A", "seller")
-    go_to_day(36)
+    go_to_day(400)
     assert shop.balances_of(order) == (A_HELD, B_HELD)
     assert response.status_code == 400
-    go_to_day(37)
-    assert shop.balances_of(order) == (A_PAID, B_PAID)
 
 
 def test_protection_period_starts_at_funding_if_delivery_came_first(shop, order, go_to_day):
@@ -176,7 +174,8 @@ def test_dispute_filed_before_holdfast_has_booked_its_order_is_recorded_once(sho
 
 def test_rejected_dispute_raises_an_alert(shop, order, go_to_day, caplog):
     pay(shop, order)
-    go_to_day(37)
+    confirm(shop, order, "A", "carrier")
+    go_to_day(7)
     shop.complain(order, "A")
     shop.exchange()
     [alert] = alerts(caplog)
@@ -187,8 +186,9 @@ def test_rejected_dispute_raises_an_alert(shop, order, go_to_day, caplog):
 def test_complaint_in_any_wording_keeps_the_sellers_money_held(shop, order, go_to_day, reason):
     pay(shop, order)
     shop.complain(order, "A", reason)
-    shop.exchange()
-    go_to_day(37)
+    confirm(shop, order, "A", "carrier")
+    confirm(shop, order, "B", "carrier")
+    go_to_day(7)
     assert shop.balances_of(order) == (A_HELD, B_PAID)
 
 

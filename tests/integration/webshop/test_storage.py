@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from examples.webshop import cards, consumer, database, deliveries, outbox, resend
+from examples.webshop import cards, consumer, database, outbox, resend
 from examples.webshop.checkout import Cart, place_order
 from holdfast_client import Event, Refused, Rejected, Unavailable, stripe_notice
 from tests.integration.webshop.webhooks import Stripe
@@ -111,16 +111,6 @@ def test_resend_sends_an_unanswered_order_before_its_refund(engine):
     assert broker.published == ["o-1"]
     events = resend.list_events(engine, datetime.now(UTC))
     assert [event.type for event in events] == ["order.paid", "refund.requested"]
-
-
-def test_delivery_confirmed_concurrently_with_funding_still_queues_order_delivered(engine):
-    commit(engine, place_order, CART.model_copy(update={"card": None}), "REF")
-    funded = Event({"id": "e-1", "type": "order.funded", "data": {"order_id": "o-1"}})
-    confirmation = deliveries.Confirmation(confirmed_by="buyer")
-    confirm = partial(commit, engine, deliveries.confirm, "o-1", "A", confirmation)
-    handle = partial(consumer.handle, engine, funded)
-    while_paused(engine, "examples.webshop.deliveries.find_event", confirm, handle)
-    assert commit(engine, outbox.find_event, "order.delivered", "o-1:A")
 
 
 def test_cancellation_concurrent_with_the_orders_answer_is_not_lost(engine):

@@ -22,7 +22,7 @@ from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
-from ledger.ids import OrderId, SellerId, ShopId, order_closed_id
+from ledger.ids import OrderId, SellerId, ShopId, key_id, order_closed_id
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
 from schemas.envelope import Envelope
 from schemas.fields import format_rfc3339
@@ -32,6 +32,7 @@ from workers.escrow.disputes import store
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
+from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
 from workers.payment.orders.store import find_order_currency
 from workers.payout.refunds.store import mark_imported
 from workers.shops.store import find_state
@@ -204,9 +205,11 @@ class ResolveDispute(_DecisionForShop):
         details = {"refund_key": key if parts else None, **describe_parts(parts, fees), "currency": currency}
         context.record("dispute_resolved", f"{shop}/{dispute}", details)
         refunded = money(sum(parts.values()), currency)
+        disputed_ids = store.find_disputed_holds(work.connection, key_id("dispute", shop, dispute))
         return Result(
             {"shop": shop, "dispute": dispute, "state": "resolved"},
             f"dispute {dispute} of shop {shop} is resolved; the buyer gets {refunded} back",
+            warning=warn_of_missing_delivery(work.connection, disputed_ids),
         )
 
 

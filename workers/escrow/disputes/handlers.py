@@ -51,6 +51,7 @@ from workers.escrow.disputes.working_set import (
     reject,
     rejection_of,
 )
+from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
 from workers.escrow.holds.store import write_refunded
 from workers.escrow.postponements.handlers import await_postponements, postpone
 from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
@@ -344,11 +345,20 @@ def _resolve_dispute(
         work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
     )
     unfreeze_holds(work, working_set, order, dispute.dispute_key, dispute.dispute_id)
+    kept_ids = [
+        hold.hold_id
+        for hold in working_set.holds_of(order)
+        if hold.hold_id in hold_ids and hold.remaining_minor
+    ]
     work.emit(
         answer_id(event),
         event.shop_id,
         DisputeAccepted(
-            dispute_id=data.dispute_id, order_id=order.order_id, event_id=event.envelope.id, change="resolved"
+            dispute_id=data.dispute_id,
+            order_id=order.order_id,
+            event_id=event.envelope.id,
+            change="resolved",
+            warning=warn_of_missing_delivery(work.connection, kept_ids),
         ),
     )
     return True

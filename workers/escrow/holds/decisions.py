@@ -48,10 +48,12 @@ class Payment(Struct, frozen=True, gc=False):
     starts_at_funding: bool | None = None
     # Its card provider's refund or dispute was reported before it was held.
     has_notices: bool = False
+    # Whether the release needs a delivery even after `delivery_days`; None if that is None.
+    requires_delivery: bool | None = None
 
     @property
     def most_days(self) -> int:
-        """The days from hold to release if no delivery is reported: delivery wait plus protection period."""
+        """The days from hold to release if the delivery comes at its deadline."""
         return self.protection_days + (self.delivery_days or 0)
 
 
@@ -75,6 +77,7 @@ class NewHold(Struct, frozen=True, gc=False):
     delivery_days: int | None
     refund_days: int | None
     starts_at_funding: bool | None
+    requires_delivery: bool | None
 
 
 def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int) -> list[list[NewHold]]:
@@ -107,6 +110,7 @@ def decide_holds(payments: Sequence[Payment], *, now: datetime, day_seconds: int
                 delivery_days=payment.delivery_days,
                 refund_days=payment.refund_days,
                 starts_at_funding=payment.starts_at_funding,
+                requires_delivery=payment.requires_delivery,
             )
             for part in payment.parts
         ]

@@ -17,7 +17,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.facts import is_awaited_sql, is_unfunded_sql, left_of_hold_sql
+from accounting.facts import awaits_delivery_sql, is_awaited_sql, is_unfunded_sql, left_of_hold_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
@@ -63,7 +63,7 @@ _QUEUE: Final = f"""
         UNION
         SELECT unnest(CAST(:asked AS uuid[]))
     ) AS due
-    JOIN holds AS h ON h.hold_id = due.hold_id AND h.state = 'held'
+    JOIN holds AS h ON h.hold_id = due.hold_id AND h.state = 'held' AND NOT {awaits_delivery_sql("h")}
     JOIN payments AS p ON p.payment_id = h.payment_id AND {is_unfunded_sql("p")} AND p.charged_back_at IS NULL
         AND NOT {awaits_debit_sql("p")}
     ORDER BY h.shop_id, h.currency, h.release_at, h.hold_id

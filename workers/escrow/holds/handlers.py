@@ -338,6 +338,7 @@ def _find_over_limit(work: UnitOfWork, holds: Sequence[Hold]) -> Collection[UUID
         and hold.funding is Funding.ANNOUNCED
         and hold.state is HoldState.HELD
         and hold.release_at <= work.now
+        and not hold.awaits_delivery
     ]
     return find_over_limit(work.connection, without_credit) if without_credit else ()
 
@@ -360,6 +361,7 @@ def _emit_held(work: UnitOfWork, payments: Sequence[Payment], decided: Sequence[
                         FastHeldPart(hold.hold_id, hold.seller_id, hold.amount_minor, hold.currency)
                         for hold in holds
                     ],
+                    requires_delivery=bool(payment.requires_delivery),
                 )
             ),
         )

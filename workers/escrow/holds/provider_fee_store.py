@@ -7,7 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.facts import is_unfunded_sql
+from accounting.facts import awaits_delivery_sql, is_unfunded_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from infra.postgres.arrays import uuid_array
@@ -36,7 +36,7 @@ _IS_UNFUNDED_CARD: Final = (
 
 def _awaiting_fee_sql(now: str) -> str:
     """The due holds `h` of the payments `p`. The commission is rounded up: the release decides exactly."""
-    is_due = filter_sql(f"state = 'held' AND release_at <= {now}")
+    is_due = filter_sql(f"state = 'held' AND release_at <= {now} AND NOT {awaits_delivery_sql('holds')}")
     return f"""
         CROSS JOIN LATERAL (
             SELECT sum(l.fee_minor) AS fee_minor, max(greatest(s.counted_at, l.changed_at)) AS paid_at

@@ -5,7 +5,8 @@ A hold is released when all of these are true:
 
 1. It is `held`: not frozen by a dispute, refunded in full, cancelled or already released.
 2. Its protection period is over by both the database's clock and the worker's (`infra.postgres.clock`). A
-   period that starts at funding counts from the order's last funding.
+   period that starts at funding counts from the order's last funding. One that starts at delivery needs that
+   delivery, unless the shop has `--release-undelivered`; for a transfer, a later funding starts it again.
 3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
    met, has been processed. No replay of lost events is still behind its release time. `handlers` does the
    waiting for events, before and after it calls `decide_release`. A notice that preceded its order counts
@@ -18,7 +19,7 @@ A hold is released when all of these are true:
 8. If relays check the HTTP API, they have decided whether it was down when the hold came due. That takes a
    second, or ten if it is down (`interruptions.api_decisions`).
 
-`release_conditions_store` states 1 and 4 to 7 in SQL for queries; a test holds the two equal.
+`release_conditions_store` states 1, the need for a delivery, and 4 to 7 in SQL; a test holds the two equal.
 """
 
 from dataclasses import dataclass
@@ -68,6 +69,7 @@ class Hold(Struct, frozen=True, gc=False):
     delayed_until: datetime | None = None
     is_paused: bool = False
     awaits_notice: bool = False
+    awaits_delivery: bool = False
 
     @property
     def due_at(self) -> datetime:
@@ -121,7 +123,7 @@ class AwaitClock:
 
 @dataclass(frozen=True, slots=True)
 class NoAction:
-    """Already released, frozen, refunded or cancelled; or paused, and `releases resume` sets a timer."""
+    """No longer held; or paused or undelivered, and `releases resume` or the delivery sets a timer."""
 
     hold_id: UUID
 
@@ -162,6 +164,8 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
         return NoAction(hold.hold_id)
     if now < hold.due_at:
         return Wait(hold.hold_id, until=hold.due_at)
+    if hold.awaits_delivery:
+        return NoAction(hold.hold_id)
     if hold.awaits_notice or (due_until is not None and _due_in_replay(hold, restored_to) > due_until):
         return Wait(hold.hold_id, until=again_at or now)
     missing = _find_missing(hold, within_limit=within_limit)

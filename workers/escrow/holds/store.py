@@ -10,6 +10,7 @@ from msgspec.json import Decoder
 from sqlalchemy import Connection, Row, select, text
 
 from accounting.facts import (
+    awaits_delivery_sql,
     is_funded_sql,
     is_open_hold_sql,
     is_unfunded_sql,
@@ -19,6 +20,7 @@ from accounting.facts import (
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
+from infra.postgres.deployment import Gate
 from infra.postgres.lookups import filter_sql, has_key_sql, lookup_sql
 from infra.postgres.tables import holds
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
@@ -31,7 +33,9 @@ from workers.escrow.holds.release_conditions import Hold, Release
 from workers.escrow.holds.release_conditions_store import (
     awaits_notice_sql,
     funding_sql,
+    is_newly_overdue_sql,
     must_start_period_sql,
+    period_start_sql,
 )
 from workers.escrow.interruptions.store import due_at_sql
 
@@ -41,7 +45,8 @@ _FUNDINGS = {funding.value: funding for funding in Funding}
 _SPLITS = Decoder(tuple[Part, ...])
 _OF_PAYMENTS = lookup_sql(
     "holds",
-    "hold_id, release_at, payment_id, state, is_unbacked, starts_at_funding, held_at, period_started_at",
+    "hold_id, release_at, payment_id, state, is_unbacked, starts_at_funding, protection_days, day_seconds,"
+    " requires_delivery, delivered_at",
     {"payment_id": "CAST(:ids AS uuid[])"},
 )
 _FUNDED_AT = "(SELECT funded_at FROM payments WHERE payment_id = h.payment_id)"
@@ -69,7 +74,7 @@ _READ_LOCKED = text(f"""
            p.charged_back_at IS NOT NULL AS charged_back,
            {awaits_debit_sql("p")} AS awaits_debit, {awaits_notice_sql("p")} AS awaits_notice,
            greatest(h.allowed_at, p.funded_at) AS allowed_at,
-           h.was_blocked IS TRUE AS was_blocked,
+           h.was_blocked IS TRUE AS was_blocked, {awaits_delivery_sql("h")} AS awaits_delivery,
            {must_start_period_sql("h", "p.funded_at")} AS must_start_period,
            nullif({due_at_sql("h")}, 'infinity') AS due_at
     FROM unnest(CAST(:ids AS uuid[])) AS given(id)
@@ -111,7 +116,11 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
                    CASE period_starts WHEN 'delivery' THEN delivery_days END AS delivery_days,
                    nullif(refund_days, 0) AS refund_days,
                    charged_back_at IS NOT NULL OR missing_minor <> shared_minor AS has_chargeback,
-                   nullif(period_starts = 'funding' AND p.provider IS NULL, false) AS starts_at_funding,
+                   nullif(p.provider IS NULL AND CASE period_starts
+                       WHEN 'delivery' THEN funding = 'confirmed' AND {Gate.RELEASE_0_13.sql}
+                       ELSE period_starts = 'funding' END, false) AS starts_at_funding,
+                   CASE WHEN period_starts = 'delivery' AND {Gate.RELEASE_0_13.sql}
+                        THEN NOT release_undelivered END AS requires_delivery,
                    {awaits_notice_sql("p")} AS has_notices
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.
@@ -139,6 +148,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             has_chargeback=row.has_chargeback,
             starts_at_funding=row.starts_at_funding,
             has_notices=row.has_notices,
+            requires_delivery=row.requires_delivery,
         )
         for row in rows
     ]
@@ -173,6 +183,7 @@ def insert_holds(connection: Connection, rows: Sequence[NewHold], *, optimistic:
                 "delivery_days",
                 "refund_days",
                 "starts_at_funding",
+                "requires_delivery",
             ),
         )
     }
@@ -221,6 +232,7 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             delayed_until=row.due_at,
             is_paused=row.due_at is None,
             awaits_notice=row.awaits_notice,
+            awaits_delivery=row.awaits_delivery,
         )
         for row in connection.execute(_READ_LOCKED, {"ids": ids})
     ]
@@ -338,12 +350,13 @@ def mark_delivered(connection: Connection, hold_ids: Sequence[UUID]) -> dict[UUI
     """
     Record the first delivery of locked holds, and return their release times; repeats are left out.
 
-    The trigger `holds_delivered` starts the period by the database's clock, unless it has started already
-    on a hold that was never postponed.
+    The trigger `holds_delivered` starts the period by the database's clock.
     """
     rows = connection.execute(
         text("""
-            UPDATE holds SET delivered_at = clock_timestamp()
+            UPDATE holds SET delivered_at = clock_timestamp(),
+                             -- A new period leaves the queue for the exposure limit.
+                             awaits_room = CASE WHEN requires_delivery IS NULL THEN awaits_room END
             WHERE hold_id = ANY(CAST(:ids AS uuid[])) AND delivered_at IS NULL RETURNING hold_id, release_at
         """),
         {"ids": list(hold_ids)},
@@ -360,13 +373,31 @@ def write_deadlines(connection: Connection, reported_by: Mapping[UUID, UUID], un
     if reported_by:
         connection.execute(
             text(f"""
-                UPDATE holds SET postponed_until = :until, awaits_room = NULL,
+                UPDATE holds SET postponed_until = :until, awaits_room = NULL, missed_deadline = NULL,
                                  postponed_by = (array_prepend(given.event_id, postponed_by))[1 : 20]
                 FROM unnest(CAST(:ids AS uuid[]), CAST(:events AS uuid[])) AS given(hold_id, event_id)
                 WHERE {has_key_sql("holds.hold_id", "given.hold_id")}
             """),
             {"ids": uuid_array(reported_by), "events": uuid_array(reported_by.values()), "until": until},
         )
+
+
+def mark_missed_deadlines(connection: Connection, hold_ids: Sequence[UUID], *, now: datetime) -> list[UUID]:
+    """Record and return the holds whose delivery is still overdue, skipping locked holds."""
+    return list(
+        connection.scalars(
+            text(f"""
+                UPDATE holds SET missed_deadline = {period_start_sql("holds", "release_at")}
+                WHERE hold_id = ANY(ARRAY(
+                    SELECT hold_id FROM holds AS h
+                    WHERE hold_id = ANY(CAST(:ids AS uuid[]))
+                      AND {filter_sql(is_newly_overdue_sql("h", ":now"))}
+                    FOR UPDATE SKIP LOCKED))
+                RETURNING hold_id
+            """),
+            {"ids": uuid_array(hold_ids), "now": now},
+        )
+    )
 
 
 def start_periods(

@@ -1,1 +1,1 @@
-"""Postponed deliveries: a shop moves the date at which an undelivered hold's period starts by default."""
+"""Postponed deliveries: a shop moves the deadline of an undelivered hold."""

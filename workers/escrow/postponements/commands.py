@@ -26,8 +26,8 @@ class EndPostponement(Command):
     """
     End the postponed delivery of one order, or of all that were postponed since a time. Needs two operators.
 
-    The protection period then starts now, or after the shop's --delivery-days if that is later, and runs in
-    full. The shop gets postponement.ended, and can postpone again unless its --postpone-days are 0.
+    The delivery's deadline is then now, or after the shop's --delivery-days if that is later. The shop gets
+    postponement.ended, and can postpone again unless its --postpone-days are 0.
     """
 
     policy = Policy("order end-postponement", Approval.TWO, "ending a postponement")
@@ -83,6 +83,6 @@ class EndPostponement(Command):
         return Result(
             {"shop": self.shop, "orders": sorted(orders)},
             f"the postponement of {f'order {self.order}' if self.order else f'{len(orders):,} order(s)'} of"
-            f" shop {self.shop} has ended; a full protection period follows",
+            f" shop {self.shop} has ended",
             warning=f"{remaining_orders:,} more are left: run it again" if remaining_orders else None,
         )

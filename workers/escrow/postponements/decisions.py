@@ -1,8 +1,8 @@
 """
 Pure rules for postponing a delivery.
 
-A hold's *deadline* is the moment at which its period starts if no delivery is reported: `--delivery-days`
-after the hold, or the latest date that the shop has named since.
+A hold's *deadline* is `--delivery-days` after the hold, or the latest date that the shop has named since.
+Then its delivery is overdue, or with `--release-undelivered` its period starts without one.
 """
 
 from collections.abc import Sequence

@@ -58,7 +58,7 @@ def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> lis
     """
     Defer the deliveries that come after their deadline, until earlier and replayed events are booked.
 
-    Only for these does the order matter: they start a full period only if a postponement came first.
+    The order matters only for holds from before 0.13, which get a full period if a postponement came first.
     They await no other pending event of their order: that may itself wait for the end of a replay.
     """
     orders = {

@@ -64,13 +64,13 @@ def may_have_lost_terms(connection: Connection, shop_id: str) -> bool:
 
 
 def find_late_orders(connection: Connection, keys: Collection[OrderKey], *, now: datetime) -> set[OrderKey]:
-    """Return the orders with a period that has begun by default, and could still be postponed."""
+    """Return the orders from before 0.13 whose period has begun by default, and could still be postponed."""
     rows = connection.execute(
         text(f"""
             SELECT h.shop_id, h.order_id FROM ({_ORDERS}) AS p
             CROSS JOIN LATERAL (SELECT * FROM holds WHERE payment_id = p.payment_id {FENCE}) AS h
             JOIN shops AS s ON s.shop_id = h.shop_id AND s.postpone_days > 0
-            WHERE {_is_awaited_sql("h")} AND h.postponed_until IS NULL
+            WHERE {_is_awaited_sql("h")} AND h.postponed_until IS NULL AND h.requires_delivery IS NULL
               AND {_default_deadline_sql("h")} < :now
         """),
         {"shops": [shop for shop, _ in keys], "ids": [order for _, order in keys], "now": now},

@@ -10,7 +10,13 @@ from sqlalchemy import Connection, text
 
 from accounting.day_close.checks import DayOutcome, sum_opening_balances
 from accounting.day_close.store import DayRecord, find_newest_records
-from accounting.facts import is_funded_sql, is_open_hold_sql, is_unfunded_sql, left_of_hold_sql
+from accounting.facts import (
+    awaits_delivery_sql,
+    is_funded_sql,
+    is_open_hold_sql,
+    is_unfunded_sql,
+    left_of_hold_sql,
+)
 from accounting.journal.account_statements import final_from
 from accounting.reconciliation.store import find_operating_accounts
 from infra.postgres.engine import read_now
@@ -217,14 +223,15 @@ class FlowReader:
 
 
 def read_due(connection: Connection) -> dict[bool, Daily]:
-    """Return the undisputed holds by whether they are funded, and by due day; `date.min` if already due."""
+    """Return the undisputed holds that have a due day, by funding and by that day; `date.min` if past."""
     due: dict[bool, Daily] = {True: defaultdict(Counter), False: defaultdict(Counter)}
     for row in connection.execute(
         text(f"""
             SELECT {is_funded_sql("p")} AS is_funded, h.currency, sum({left_of_hold_sql("h")}) AS amount,
                    CASE WHEN release_at > statement_timestamp()
                         THEN CAST(release_at AT TIME ZONE 'UTC' AS date) END AS day
-            FROM holds AS h JOIN payments AS p USING (payment_id) WHERE h.state = 'held' GROUP BY 1, 2, day
+            FROM holds AS h JOIN payments AS p USING (payment_id)
+            WHERE h.state = 'held' AND NOT {awaits_delivery_sql("h")} GROUP BY 1, 2, day
         """)
     ):
         due[row.is_funded][row.currency][row.day or date.min] = int(row.amount)

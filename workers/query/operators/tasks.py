@@ -12,6 +12,7 @@ from sqlalchemy.types import NullType
 
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.facts import (
+    awaits_delivery_sql,
     is_open_hold_sql,
     is_unsent_refund_sql,
     left_of_hold_sql,
@@ -73,6 +74,7 @@ class TaskKind(StrEnum):
     BANK_FILES = "bank_files"
     EXPIRING_KEYS = "expiring_keys"
     DISPUTES = "disputes"
+    DELIVERIES = "deliveries"
     QUARANTINE = "quarantine"
     PASSWORD_RESETS = "password_resets"  # noqa: S105 - a kind of work, not a secret
     LOCKED_SELLERS = "locked_sellers"
@@ -487,6 +489,17 @@ _CASES: Final[Mapping[TaskKind, str]] = {
             ELSE complaint || ', frozen as ' || dispute_id END""",
         variant="CASE WHEN case_id IS NOT NULL THEN 'freeze' END",
         target=_object(shop="shop_id", dispute="dispute_id"),
+    ),
+    TaskKind.DELIVERIES: _cases(
+        f"""holds AS h WHERE state = 'held' AND {awaits_delivery_sql("h")} AND missed_deadline IS NOT NULL
+            AND (SELECT charged_back_at IS NULL FROM payments WHERE payment_id = h.payment_id)""",
+        "missed_deadline",
+        "hold_id",
+        what="'order'",
+        id="order_id",
+        detail="'seller ' || seller_id",
+        target=_object(shop="shop_id", order="order_id"),
+        **_MONEY | {"amount": left_of_hold_sql("h")},
     ),
     TaskKind.QUARANTINE: _cases("recorded_messages WHERE state = 'open'", "first_seen_at", "record_id"),
     TaskKind.PASSWORD_RESETS: _cases(

@@ -7,7 +7,7 @@ from typing import Any, ClassVar, Final
 
 from sqlalchemy import Connection, select, text
 
-from accounting.facts import is_open_hold_sql, is_unfunded_sql
+from accounting.facts import awaits_delivery_sql, is_open_hold_sql, is_unfunded_sql
 from accounting.reconciliation.open_transfers import is_open_refund_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
@@ -74,6 +74,7 @@ _AMONG: Final[Mapping[str | None, str]] = {
     OrderState.CANCELLED: _of_shop("payments", "cancelled_at IS NOT NULL"),
     OrderState.REFUNDED: _of_shop("holds", "state = 'refunded'"),
     OrderState.PARTLY_RELEASED: _open(_BESIDE_RELEASED),
+    Why.DELIVERY: _open(awaits_delivery_sql("h")),
     Why.PERIOD: _open(_IS_NOT_DUE),
     **dict.fromkeys([Why.NO_CREDIT, Why.OTHER_AMOUNT], _under_way(_UNFUNDED)),
     **dict.fromkeys(
@@ -99,6 +100,7 @@ _NEEDS: Final[Mapping[str | None, str]] = {
     Why.PROVIDER_DEDUCTION: awaits_cover_sql("p"),
     Why.CHARGED_BACK: "p.charged_back_at IS NOT NULL",
     Why.BANK_DEBIT: awaits_debit_sql("p"),
+    Why.DELIVERY: _has_hold(awaits_delivery_sql("h")),
     Why.SELLER_FROZEN: _has_hold(
         "h.seller_id IN (SELECT seller_id FROM seller_freezes WHERE ended_at IS NULL)"
     ),
@@ -136,6 +138,7 @@ ORDER_STATES: Final[Mapping[str, str]] = {
     ShownOrder.UNPAID: _candidates(Why.NO_CREDIT),
     ShownOrder.RECEIVED: _candidates(OrderState.RECEIVED),
     ShownOrder.HELD: _has_share(is_open_hold_sql("h")),
+    ShownOrder.AWAITING_DELIVERY: _candidates(Why.DELIVERY),
     ShownOrder.DISPUTED: _candidates(Why.DISPUTED),
     ShownOrder.FROZEN_FOR_REFUND: _candidates(Why.DISPUTED),
     ShownOrder.PARTLY_RELEASED: _candidates(OrderState.PARTLY_RELEASED),

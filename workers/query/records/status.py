@@ -15,7 +15,13 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from accounting.actions.store import is_agreed_sql
-from accounting.facts import is_funded_sql, is_open_hold_sql, is_unfunded_sql, owes_money_sql
+from accounting.facts import (
+    awaits_delivery_sql,
+    is_funded_sql,
+    is_open_hold_sql,
+    is_unfunded_sql,
+    owes_money_sql,
+)
 from accounting.journal.card_refunds import is_refunded_by_provider_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql, has_line_in_review_sql
@@ -39,7 +45,7 @@ from ledger.waiting import (
     why_unbacked,
     why_withdrawal_waits,
 )
-from workers.escrow.holds.release_conditions_store import is_backed_sql
+from workers.escrow.holds.release_conditions_store import is_backed_sql, period_start_sql
 from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
 from workers.payout.gate.decisions import GateReason, TransferStage
@@ -59,18 +65,13 @@ _OVERDUE_SECONDS: Final = 900
 # Matching is retried one second after a credit arrives.
 _UNMATCHED_SECONDS: Final = 60
 _HAS_OTHER_PAYMENT: Final = has_line_in_review_sql("p", "l.kind = 'payment'")
-
-
-def period_start_sql(hold: str, release_at: str) -> str:
-    """SQL for the start of a protection period of this hold that ends at `release_at`."""
-    return f"({release_at} - make_interval(secs => {hold}.protection_days * {hold}.day_seconds))"
-
-
 _DEADLINE: Final = period_start_sql("h", "h.release_at")
-# After the deadline, a delivery starts a new period only for a hold that was postponed.
+# After its deadline, a hold from before 0.13 gets a new period only if it was postponed.
 _AWAITS_DELIVERY: Final = f"""(
     {is_open_hold_sql("h")} AND h.delivery_days IS NOT NULL AND h.delivered_at IS NULL
-    AND clock_timestamp() < CASE WHEN h.postponed_until IS NULL THEN {_DEADLINE} ELSE h.release_at END)"""
+    AND (h.requires_delivery IS NOT NULL
+         OR clock_timestamp() < CASE WHEN h.postponed_until IS NULL THEN {_DEADLINE} ELSE h.release_at END)
+)"""
 
 
 class ShownOrder(StrEnum):
@@ -79,6 +80,7 @@ class ShownOrder(StrEnum):
     UNPAID = "unpaid"
     RECEIVED = "received"  # about to be held
     HELD = "held"
+    AWAITING_DELIVERY = "awaiting_delivery"
     DISPUTED = "disputed"
     FROZEN_FOR_REFUND = "frozen_for_refund"  # only card refunds freeze it
     PARTLY_RELEASED = "partly_released"
@@ -115,11 +117,12 @@ class Delay:
 
 @dataclass(frozen=True, slots=True)
 class AwaitedDelivery:
-    """A hold's period of `protection_days` starts at its delivery, or without one at `deadline`."""
+    """A hold's period of `protection_days` starts at its delivery; unless that is required, at `deadline`."""
 
     deadline: datetime
     protection_days: int
     is_postponed: bool
+    is_required: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +141,11 @@ class HoldStatus:
     delivery: AwaitedDelivery | None = None
     # Read only for operators.
     freezes: Sequence[Freeze] = ()
+
+    @property
+    def awaits_delivery(self) -> bool:
+        """Nothing releases it before a delivery, so `release_at` is not a date to show."""
+        return self.delivery is not None and self.delivery.is_required
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,6 +193,7 @@ class OrderStatus(OrderContent):
             ShownOrder.REFUNDING: is_returned and not ended.issuperset(self.refund_states),
             ShownOrder.REFUNDED: is_returned and RefundState.SETTLED in self.refund_states,
             ShownOrder.UNPAID: is_open and not self.is_funded and not self.is_backed,
+            ShownOrder.AWAITING_DELIVERY: any(hold.awaits_delivery for hold in self.holds),
         }
         # Holds that end without a settled refund were emptied by chargebacks, or by the provider's refunds.
         plain = (
@@ -202,8 +211,9 @@ class OrderStatus(OrderContent):
 
     @property
     def next_release(self) -> datetime | None:
-        """The earliest due time, whatever else a release waits for."""
-        return min((hold.release_at for hold in self.holds if hold.state is HoldState.HELD), default=None)
+        """The earliest due time, whatever else a release waits for; a required delivery has none."""
+        dated = [hold for hold in self.holds if hold.state is HoldState.HELD and not hold.awaits_delivery]
+        return min((hold.release_at for hold in dated), default=None)
 
     @property
     def is_payable(self) -> bool:
@@ -358,14 +368,15 @@ def _find_holds(
                    h.release_at, due.at <= clock_timestamp() AS is_due,
                    {cause_sql("h", "due.at")} AS delayed_by, nullif(due.at, 'infinity') AS delayed_until,
                    h.release_at <= clock_timestamp() AS is_period_over,
-                   h.awaits_room IS NOT TRUE
+                   h.awaits_room IS NOT TRUE AND NOT {awaits_delivery_sql("h")}
                        AND due.at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue,
                    coalesce(r.waits, false) AS refund_waits,
                    coalesce(r.needs_people, false) AS refund_needs_people,
                    f.freeze_id IS NOT NULL AS seller_frozen, h.awaits_room IS TRUE AS awaits_room,
                    {_AWAITS_DELIVERY} AS awaits_delivery, {_DEADLINE} AS deadline, h.protection_days,
-                   {_DEADLINE} > h.held_at + make_interval(secs => h.delivery_days * h.day_seconds)
-                       AS is_postponed
+                   h.postponed_until > h.held_at + make_interval(secs => h.delivery_days * h.day_seconds)
+                       IS TRUE AS is_postponed,
+                   {awaits_delivery_sql("h")} AS lacks_required_delivery
             FROM holds AS h
             CROSS JOIN LATERAL (
                 SELECT CASE WHEN {is_open_hold_sql("h")} THEN {due_at_sql("h")} ELSE h.release_at END AS at
@@ -423,6 +434,7 @@ def _order_status(
                     HoldState(row.state),
                     is_due=row.is_due,
                     is_overdue=row.is_overdue,
+                    awaits_delivery=row.lacks_required_delivery,
                     seller_frozen=row.seller_frozen,
                     awaits_room=row.awaits_room and not payment.is_funded,
                     refund_waits=row.refund_waits,
@@ -448,12 +460,17 @@ def _awaited_delivery(hold: Row[Any]) -> AwaitedDelivery | None:
     if not hold.awaits_delivery:
         return None
     return AwaitedDelivery(
-        deadline=hold.deadline, protection_days=hold.protection_days, is_postponed=hold.is_postponed
+        deadline=hold.deadline,
+        protection_days=hold.protection_days,
+        is_postponed=hold.is_postponed,
+        is_required=hold.lacks_required_delivery,
     )
 
 
 def _delay(hold: Row[Any]) -> Delay | None:
     if hold.delayed_by is None or hold.is_due or hold.state != HoldState.HELD:
+        return None
+    if hold.lacks_required_delivery:
         return None
     # An open pause may end long before the period does.
     is_certain = hold.delayed_until is not None or hold.is_period_over

@@ -6,6 +6,7 @@ from datetime import datetime
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import awaits_delivery_sql
 from accounting.journal.postings import SellerCurrency, key_arrays
 from workers.escrow.holds.commission_store import as_commission, commission_sql
 
@@ -24,7 +25,7 @@ def find_next_releases(
     """
     Return the next release of each balance that has one.
 
-    Holds that are disputed, charged back or past their period have no known release time, and are left out.
+    Holds that are disputed, charged back, undelivered or past their period have no known release time.
     """
     found: dict[SellerCurrency, NextRelease] = {}
     for row in connection.execute(
@@ -37,6 +38,7 @@ def find_next_releases(
                 FROM holds AS h
                 WHERE (h.shop_id, h.seller_id, h.currency) = (given.shop_id, given.seller_id, given.currency)
                   AND h.state = 'held' AND h.release_at > :now AND h.refunded_minor < h.amount_minor
+                  AND NOT {awaits_delivery_sql("h")}
                   AND (SELECT charged_back_at IS NULL FROM payments WHERE payment_id = h.payment_id)
                 ORDER BY h.release_at FETCH FIRST ROW WITH TIES
             ) AS due

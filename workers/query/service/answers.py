@@ -403,6 +403,7 @@ def _report_order(
                     kept=lookups.kept_minor[hold.hold_id],
                     release_at=hold.release_at,
                     why=hold.why.value if hold.why is not None else None,
+                    awaits_delivery=hold.awaits_delivery or None,
                     delayed_by=hold.delay.cause if hold.delay else None,
                     delayed_until=hold.delay.until if hold.delay else None,
                 )

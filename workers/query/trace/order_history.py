@@ -25,6 +25,7 @@ from ledger.event_ids import (
 from ledger.ids import (
     OrderId,
     ShopId,
+    delivery_overdue_id,
     derive_id,
     hold_scheduled_id,
     loss_answer_id,
@@ -37,9 +38,10 @@ from ledger.ids import (
 from ledger.postings import PostingKind
 from ledger.references import comparable
 from ledger.states import PaymentState
+from workers.escrow.holds.release_conditions_store import period_start_sql
 from workers.query.records.disputes import has_deduction_sql
 from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTENT
-from workers.query.records.status import find_order_statuses, period_start_sql
+from workers.query.records.status import find_order_statuses
 from workers.query.trace.bank_trail import find_files
 from workers.query.trace.history import collect_history, find_events, read_rows, values_of
 from workers.query.trace.notices import find_answer_ids, read_order_notices
@@ -51,6 +53,7 @@ _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
     | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
+    | {"requires_delivery", "missed_deadline"}
     | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case", "has_deduction"}
 )
 
@@ -65,7 +68,7 @@ _HOLDS: Final = """
            named_minor, named_fee_minor,
            taken_back_minor, fee_minor, currency, protection_days, held_at, release_at, released_at,
            rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days, starts_at_funding,
-           period_started_at, postponed_until, postponed_by
+           period_started_at, postponed_until, postponed_by, requires_delivery, missed_deadline
     FROM holds WHERE payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY seller_id
 """
 # Each change of a hold's deadline for its delivery. An answer also lists holds that it did not change.
@@ -378,6 +381,11 @@ def _other_event_ids(
     """Return the possible ids of the order's events that are not derived from one of its `_causes` alone."""
     ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id), *_scheduled_ids(states)]
     ids += [event_id for row in states["holds"] for event_id in row.get("postponed_by", ())]
+    ids += [
+        delivery_overdue_id(row["hold_id"], row["missed_deadline"])
+        for row in states["holds"]
+        if "missed_deadline" in row
+    ]
     ids += [derive_id(kind, cause) for cause in matches.booked for kind in _OF_MATCHES]
     ids += [derive_id(EventKind.ORDER_UNFUNDED, cause) for cause in matches.undone]
     ids += _surplus_ids(states)

@@ -26,6 +26,7 @@ WAITS: Final[Mapping[str, str]] = {
     Why.CHARGED_BACK: "the bank reversed the credit, and no new one has arrived",
     Why.BANK_DEBIT: "an unresolved bank debit may concern it",
     Why.DISPUTED: "a dispute is open",
+    Why.DELIVERY: "no delivery has been reported",
     Why.EXPOSURE: "its shop has reached its exposure limit",
     Why.SELLER_FROZEN: "a seller is frozen",
     Why.PEOPLE: "it needs manual review: an unmatched credit, a failed refund, or stuck work",
@@ -60,7 +61,7 @@ def explain_why(why: str | None, *, is_card: bool, awaits_delivery: bool) -> str
     if why is None:
         return None
     if why == Why.PERIOD and awaits_delivery:
-        return "no delivery has been reported"
+        return WAITS[Why.DELIVERY]
     return _CARD_WAITS[why] if is_card and why in _CARD_WAITS else WAITS.get(why)
 
 
@@ -154,10 +155,15 @@ class History:
         for (delivery, release_at), sellers in groups.items():
             whose = "" if len(sellers) == len(holds) else f" by {', '.join(sellers)}"
             postponed = ", which was postponed" if delivery.is_postponed else ""
-            texts.append(
-                f"the order waits for its delivery{whose}{postponed}; without one, the protection period"
-                f" starts on {format_time(delivery.deadline)} UTC and ends on {format_time(release_at)} UTC"
-            )
+            deadline = f"{format_time(delivery.deadline)} UTC"
+            if delivery.is_required:
+                outlook = f"its deadline is {deadline}, and without one the money stays held"
+            else:
+                outlook = (
+                    f"without one, the protection period starts on {deadline}"
+                    f" and ends on {format_time(release_at)} UTC"
+                )
+            texts.append(f"the order waits for its delivery{whose}{postponed}; {outlook}")
         return texts
 
     def explain_frozen(self) -> str | None:
@@ -292,7 +298,10 @@ class History:
             case "holds", "release_at" if "starts_at_funding" in row and self._is_unfunded:
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
                 return f"{money(amount_minor, currency)}, at the earliest"
-            case "holds", "delivered_at" | "period_started_at" | "release_at" | "rearmed_at":
+            case (
+                "holds",
+                "delivered_at" | "missed_deadline" | "period_started_at" | "release_at" | "rearmed_at",
+            ):
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
             case "claims", _:
                 amount_minor = _find_sellers_part(row, column) or row["amount_minor"] + row["fee_minor"]
@@ -358,7 +367,8 @@ def _sentence(table: str, column: str, row: Row, usual: str) -> str:
     if row.get("is_sent_by_file"):
         usual = _BY_FILE.get(column, usual)
     is_repeated = (table, column) == ("transfers", "ended_at") and row["ended_at"] == row["settled_at"]
-    if is_repeated and row["state"] == TransferState.SETTLED:
+    has_no_date = column == "release_at" and row.get("requires_delivery") and "delivered_at" not in row
+    if has_no_date or (is_repeated and row["state"] == TransferState.SETTLED):
         return ""
     return _BY_STATE.get((table, column, row.get("state", "")), usual)
 
@@ -501,6 +511,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "holds": (
         ("held_at", "held for {seller_id}"),
+        ("missed_deadline", "delivery by {seller_id} overdue"),
         ("delivered_at", "delivered by {seller_id}"),
         ("period_started_at", "protection period started for {seller_id}"),
         ("release_at", "due for {seller_id}"),

@@ -9,7 +9,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.facts import is_open_hold_sql, left_of_hold_sql
+from accounting.facts import awaits_delivery_sql, is_open_hold_sql, left_of_hold_sql
 from accounting.journal.postings import SellerCurrency
 from infra.messaging.inbox import inbox_row_sql
 from infra.postgres.lookups import FENCE
@@ -556,7 +556,7 @@ def find_coming_holds(connection: Connection, sellers: Sequence[SellerKey], *, u
         connection.scalars(
             text(f"""
                 SELECT hold_id FROM holds
-                WHERE state = 'held' AND release_at <= :until
+                WHERE state = 'held' AND release_at <= :until AND NOT {awaits_delivery_sql("holds")}
                   AND {due_at_sql("holds")} > (SELECT reached_at FROM replays WHERE state = 'in_order')
                   AND (shop_id, seller_id) IN (
                       SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])))

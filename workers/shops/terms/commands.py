@@ -125,7 +125,7 @@ class SetTerms(Command):
         int | None,
         Field(ge=1, le=_MAX_DELIVERY_DAYS),
         Option(
-            help="With --period-starts delivery: days after which the period starts without a delivery.",
+            help="With --period-starts delivery: days after which a delivery is overdue.",
             show_default=str(_DEFAULT_TERMS.delivery_days),
         ),
     ] = None
@@ -136,6 +136,15 @@ class SetTerms(Command):
             help="With --period-starts delivery: days beyond --delivery-days to which the shop may postpone a"
             " delivery, also of money that is already in escrow.",
             show_default=str(DEFAULT_POSTPONE_DAYS),
+        ),
+    ] = None
+    release_undelivered: Annotated[
+        bool | None,
+        Option(
+            "--release-undelivered/--no-release-undelivered",
+            help="With --period-starts delivery: start the period when a delivery is overdue, so that a"
+            " seller is paid without one.",
+            show_default="no",
         ),
     ] = None
     refund_days: Annotated[
@@ -471,7 +480,9 @@ def _check_terms(context: Context, terms: Terms, known: Terms) -> None:
 def _describe(terms: Terms) -> list[str]:
     described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
     if terms.period_starts == PeriodStart.DELIVERY:
-        described.append(f"period from delivery, at the latest after {terms.delivery_days} days")
+        described.append(f"period from delivery, which is due within {terms.delivery_days} days")
+    if terms.release_undelivered:
+        described.append("sellers are paid without a delivery")
     if terms.postpone_days:
         described.append(f"deliveries can be postponed by {terms.postpone_days} days")
     if terms.period_starts == PeriodStart.FUNDING:

@@ -27,6 +27,7 @@ class Terms:
     return_after_days: int = 0
     unpaid_days: int = 0
     postpone_days: int = 0
+    release_undelivered: bool = False
 
     def standing_rules(self) -> dict[str, object]:
         """Return the rules for incoming transfers that are on."""
@@ -44,7 +45,8 @@ class Terms:
         basic = {"protection_days": self.protection_days, "funding": self.funding, "fee_bps": self.fee_bps}
         schedules = {"scheduled_payouts": True} if self.scheduled_payouts else {}
         postponements = {"postpone_days": self.postpone_days} if self.postpone_days else {}
-        return basic | self.optional() | postponements | schedules | self.standing_rules()
+        undelivered = {"release_undelivered": True} if self.release_undelivered else {}
+        return basic | self.optional() | postponements | undelivered | schedules | self.standing_rules()
 
 
 def lock_terms(connection: Connection, shop_id: ShopId) -> Terms | None:

@@ -69,6 +69,15 @@ class CreditRejected(TypedDict):
     reply_only: NotRequired[bool]
 
 
+class DeliveryOverdue(TypedDict):
+    hold_id: str
+    order_id: str
+    seller_id: str
+    amount: int
+    currency: str
+    deliver_by: str
+
+
 class DeliveryRejected(TypedDict):
     order_id: str
     event_id: str
@@ -88,6 +97,7 @@ class DisputeAccepted(TypedDict):
     dispute_id: str
     order_id: NotRequired[str]
     change: NotRequired[Literal["opened", "resolved"]]
+    warning: NotRequired[str]
 
 
 class DisputeRejected(TypedDict):
@@ -252,6 +262,7 @@ class OrderHeld(TypedDict):
     release_at: str
     funded: bool
     holds: list[HeldPart]
+    requires_delivery: NotRequired[bool]
     asked_again_by: NotRequired[str]
     reply_only: NotRequired[bool]
 
@@ -280,7 +291,8 @@ class HoldStatus(TypedDict):
     refunded: int
     kept: int
     release_at: str
-    why: NotRequired[Literal["period", "no_credit", "other_amount", "charged_back", "bank_debit", "disputed", "exposure", "seller_frozen", "people", "provider_fee", "provider_deduction"]]
+    why: NotRequired[Literal["period", "no_credit", "other_amount", "charged_back", "bank_debit", "disputed", "exposure", "seller_frozen", "people", "provider_fee", "provider_deduction", "delivery"]]
+    awaits_delivery: NotRequired[bool]
     delayed_by: NotRequired[Literal["outage", "pause"]]
     delayed_until: NotRequired[str]
 
@@ -308,7 +320,7 @@ class OrderStatusReported(TypedDict):
     amount: int
     currency: str
     holds: list[HoldStatus]
-    why: NotRequired[Literal["period", "no_credit", "other_amount", "charged_back", "bank_debit", "disputed", "exposure", "seller_frozen", "people", "provider_fee", "provider_deduction"]]
+    why: NotRequired[Literal["period", "no_credit", "other_amount", "charged_back", "bank_debit", "disputed", "exposure", "seller_frozen", "people", "provider_fee", "provider_deduction", "delivery"]]
     payment_instructions: NotRequired[PaymentInstructions]
     surplus: NotRequired[int]
 
@@ -683,6 +695,7 @@ AnyEvent: TypeAlias = (
     | TypedEvent[Literal["cancellation.rejected"], CancellationRejected]
     | TypedEvent[Literal["credit.accepted"], CreditAccepted]
     | TypedEvent[Literal["credit.rejected"], CreditRejected]
+    | TypedEvent[Literal["delivery.overdue"], DeliveryOverdue]
     | TypedEvent[Literal["delivery.rejected"], DeliveryRejected]
     | TypedEvent[Literal["dispute.accepted"], DisputeAccepted]
     | TypedEvent[Literal["dispute.rejected"], DisputeRejected]

@@ -51,7 +51,7 @@ function describeDelivery(hold) {
   return sentences(
     t("hold.after_delivery", { days }),
     isPostponed && t("hold.postponed", { date: day(deadline) }),
-    t("hold.without_delivery", { date: moment(hold.release_at) }),
+    !hold.delivery.is_required && t("hold.without_delivery", { date: moment(hold.release_at) }),
     hold.waits_for && t(hold.is_card ? "hold.card_too" : "hold.payment_too"),
   );
 }

@@ -13,7 +13,9 @@ BEGIN
             NEW.postponed_until, least(OLD.postponed_until, pg_catalog.statement_timestamp()));
     END IF;
     NEW.release_at := greatest(
-        NEW.postponed_until, OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
+        NEW.postponed_until,
+        OLD.period_started_at,
+        OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
     ) + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
     RETURN NEW;
 END

@@ -1,5 +1,5 @@
--- Trigger on `holds`: record the first delivery at the database's time. It moves `release_at` only if the
--- period waits for a delivery, and only to an earlier time, except that a postponed hold gets a full period.
+-- Trigger on `holds`: record the first delivery at the database's time. If the period waits for a delivery, an
+-- unreleased hold gets a full one. A hold from before 0.13 that was never postponed gets no later `release_at`.
 CREATE OR REPLACE FUNCTION start_period() RETURNS trigger
 LANGUAGE plpgsql
 AS $$
@@ -8,8 +8,9 @@ BEGIN
         RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
     END IF;
     NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.released_at);
-    IF OLD.postponed_until IS NOT NULL AND OLD.released_at IS NULL THEN
-        NEW.release_at := NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
+    IF (OLD.postponed_until IS NOT NULL OR OLD.requires_delivery IS NOT NULL) AND OLD.released_at IS NULL THEN
+        NEW.release_at := greatest(NEW.delivered_at, OLD.period_started_at)
+            + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
     ELSIF OLD.delivery_days IS NOT NULL THEN
         NEW.release_at := least(
             OLD.release_at,

@@ -325,9 +325,9 @@ def trace(database_url, monkeypatch, capsys):
     return trace
 
 
-def a_pre_order(harness, **splits):
+def a_pre_order(harness, *, release_undelivered=True, **splits):
     shop = HandlerShop(harness, currency="EUR")
-    start_periods_at_delivery(harness, shop.id)
+    start_periods_at_delivery(harness, shop.id, release_undelivered=release_undelivered)
     order = shop.order(splits=splits)
     harness.send_bank_events(bank_credited(credit_data(order)))
     return shop, order
@@ -337,6 +337,22 @@ def postpone(shop, order, days, *sellers):
     deliver_by = datetime.now(UTC).replace(hour=12, minute=0, second=0, microsecond=0) + timedelta(days)
     shop.harness.send_buyer_requests(order_postponed(shop.id, order, deliver_by, *sellers))
     return deliver_by
+
+
+def test_order_that_needs_its_delivery_is_listed_and_has_no_release_date(ada, paying):
+    shop, order = a_pre_order(paying, release_undelivered=False, a=500_00)
+    deadline = postpone(shop, order, 60)
+    _, headline, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert headline == (
+        "500.00 EUR is held for a. The order waits for its delivery, which was postponed; its deadline is"
+        f" {deadline:%F} 12:00 UTC, and without one the money stays held."
+    )
+    assert "Due for" not in timeline
+    assert f"After its delivery {order['order_id']}" in ada.read(f"/seller?shop={shop.id}&id=a")
+    listed = f"/orders?shop={shop.id}&state=awaiting_delivery"
+    assert order["order_id"] in ada.read(listed)
+    paying.send_buyer_requests(order_delivered(shop.id, order))
+    assert order["order_id"] not in ada.read(listed)
 
 
 def test_pre_order_is_shown_as_awaiting_delivery_with_each_postponement(ada, paying, trace):

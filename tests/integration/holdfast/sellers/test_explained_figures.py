@@ -18,6 +18,7 @@ from tests.workflow_support.events import (
     order_postponed,
     refund_requested,
 )
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link, enable_page
 from tests.workflow_support.seller_page import serving_page, visitor
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
@@ -200,11 +201,23 @@ def test_hold_shows_its_delivery_deadline_until_the_order_is_delivered(harness, 
     assert delivery() is None
 
 
-def test_hold_shows_no_delivery_deadline_once_its_protection_period_began(harness, page_of):
+def test_hold_from_before_0_13_shows_no_delivery_deadline_once_its_period_began(harness, page_of):
     shop = HandlerShop(harness, currency="EUR")
     start_periods_at_delivery(harness, shop.id)
-    harness.pass_protection(shop.id, paid(shop, 500_00)["order_id"], but_for="2 days")
+    with unfinalized(harness.engine, "0154"):
+        order = paid(shop, 500_00)
+    harness.pass_protection(shop.id, order["order_id"], but_for="2 days")
     assert page_of(shop.id)("holds")["items"][0]["delivery"] is None
+
+
+def test_undelivered_hold_is_never_shown_as_due(harness, page_of):
+    shop = HandlerShop(harness, currency="EUR")
+    start_periods_at_delivery(harness, shop.id)
+    harness.pass_protection(shop.id, paid(shop, 500_00)["order_id"], but_for="-1 day")
+    [hold] = page_of(shop.id)("holds")["items"]
+    assert hold["delivery"]["is_required"] is True
+    assert hold["is_due"] is False
+    assert hold["waits_for"] is None
 
 
 def deductions(read):

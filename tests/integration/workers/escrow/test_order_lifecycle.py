@@ -168,7 +168,7 @@ def test_split_fees_cancellations_and_new_shop_terms_need_a_finalized_upgrade(ha
 
 
 def test_the_period_starts_at_each_sellers_first_delivery(harness, clock):
-    shop = a_shop(harness, period_starts="delivery")
+    shop = a_shop(harness, period_starts="delivery", release_undelivered=True)
     order = held_order(harness, shop, splits={SELLER: 100, "slow": 200})
     assert release_at(only_event(harness.emitted, "order.held")) == now(harness) + timedelta(days=33)
     assert timeline(harness, shop, order)["due for slow"].endswith("if no delivery is reported")
@@ -193,9 +193,10 @@ def test_the_period_starts_at_each_sellers_first_delivery(harness, clock):
     )
 
 
-def test_without_a_delivery_the_period_starts_after_the_agreed_delivery_days(harness, clock):
+def test_period_of_a_hold_from_before_0_13_starts_after_the_agreed_delivery_days(harness, clock):
     shop = a_shop(harness, period_starts="delivery", delivery_days=90)
-    order = held_order(harness, shop)
+    with unfinalized(harness.engine, "0154"):
+        order = held_order(harness, shop)
     latest = release_at(only_event(harness.emitted, "order.held"))
     change_terms(harness, shop, period_starts="payment")
     for _ in range(3):
@@ -279,7 +280,7 @@ def test_database_sets_the_delivery_time_itself_and_only_once(harness, clock):
         UPDATE holds SET delivered_at = held_at, release_at = held_at + interval '72 hours'
         WHERE shop_id = :shop
     """
-    assert noticed_by(harness, early, shop=shop) == {"protection_period_is_exact"}
+    assert noticed_by(harness, early, shop=shop) == {"protection_period_is_exact", "events_have_their_rows"}
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
 """A pre-order's money stays held until it is delivered, and a postponement cannot lock it for ever."""
 
 import json
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import datetime, timedelta
 from itertools import permutations
 
@@ -54,10 +54,16 @@ from workers.shops.terms.commands import UpdateShop
 __all__ = ["clock", "engine"]
 
 
-@pytest.fixture
-def shop(harness):
-    """Its period of 3 days starts at delivery, or after 30 days; it can postpone that by 90."""
-    return a_shop(harness, period_starts="delivery", postpone_days=90, fee_bps=1_000)
+@pytest.fixture(params=["from 0.13", "before 0.13"])
+def shop(harness, request):
+    """Its period of 3 days starts at delivery, or without one after 30 days; it can postpone that by 90."""
+    terms = {"postpone_days": 90, "release_undelivered": True, "fee_bps": 1_000}
+    with nullcontext() if request.param == "from 0.13" else unfinalized(harness.engine, "0154"):
+        yield a_shop(harness, period_starts="delivery", **terms)
+
+
+# A later hold gets a full period from any delivery, so the order of its events does not matter.
+before_0_13 = pytest.mark.parametrize("shop", ["before 0.13"], indirect=True)
 
 
 def in_days(harness, days):
@@ -225,6 +231,7 @@ def test_postponement_option_needs_a_finalized_upgrade_and_applies_to_existing_h
     assert postponed(harness, shop, order, 40) == {SELLER: in_days(harness, 43)}
 
 
+@before_0_13
 def test_late_delivery_waits_for_an_earlier_postponement(harness, clock, shop):
     order = held_order(harness, shop)
     clock.step(32 * DAY)
@@ -239,6 +246,7 @@ def test_late_delivery_waits_for_an_earlier_postponement(harness, clock, shop):
     )
 
 
+@before_0_13
 def test_late_delivery_waits_for_a_failed_postponement_and_no_other_event(harness, clock, shop):
     order = held_order(harness, shop)
     other = held_order(harness, shop)
@@ -295,6 +303,7 @@ def test_postponement_rejected_after_restore_does_not_reuse_lost_acceptances_eve
     assert rejected.event_id != accepted.event_id
 
 
+@before_0_13
 def test_postponed_hold_is_not_released_while_its_delivery_event_has_failed(harness, clock, shop):
     order = held_order(harness, shop)
     ordinary = held_order(harness, shop, splits={"ordinary": 100})
@@ -315,6 +324,7 @@ def test_postponed_hold_is_not_released_while_its_delivery_event_has_failed(harn
     assert released(harness, clock, 1) == [SELLER]
 
 
+@before_0_13
 def test_hold_is_not_released_while_delivery_event_waits_behind_a_postponement(harness, clock, shop):
     order = held_order(harness, shop)
     postponement = order_postponed(shop, order, in_days(harness, 31))
@@ -328,6 +338,21 @@ def test_hold_is_not_released_while_delivery_event_waits_behind_a_postponement(h
     assert release_at(only_event(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(
         harness, 3
     )
+
+
+@pytest.mark.parametrize("shop", ["from 0.13"], indirect=True)
+def test_period_without_a_delivery_does_not_end_while_a_late_delivery_has_failed(harness, clock, shop):
+    order = held_order(harness, shop)
+    change_terms(harness, shop, postpone_days=0)
+    clock.step(32 * DAY)
+    delivery = order_delivered(shop, order)
+    mark_failed(harness, delivery)
+    assert released(harness, clock, DAY) == []
+    harness.send_buyer_requests(delivery)
+    with harness.engine.begin() as connection:
+        delete_processed_events(connection)
+    assert released(harness, clock, 3 * DAY - 1) == []
+    assert released(harness, clock, 1) == [SELLER]
 
 
 @pytest.mark.parametrize(("ended_on", "released_on"), [(5, 33), (50, 53)])

@@ -82,6 +82,7 @@ class History:
             "refund_days": self.random.choice([0, REFUND_DAYS, REFUND_DAYS, REFUND_DAYS]),
             "starts": self.random.choice(["payment", "payment", "delivery"]),
             "verification_since": self.random.choice([None, DECIDED]),
+            "release_undelivered": random.Random(f"{seed} deliveries").random() < 0.5,  # noqa: S311
             "require_passkey": self.passkey_random.random() < 0.5,
         }
         self.platform = SellersPlatform(self.shop, public_jwk)

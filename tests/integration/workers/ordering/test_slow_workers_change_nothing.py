@@ -94,9 +94,9 @@ def begin(queues, histories):
             limits AS (INSERT INTO shop_cost_limits VALUES (:shop, 'CNY', 0, 100))
             INSERT INTO shops
                 (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days,
-                 verification_since, scheduled_payouts, require_passkey, postpone_days)
+                 verification_since, scheduled_payouts, require_passkey, postpone_days, release_undelivered)
             VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since, true,
-                    :require_passkey, 30)
+                    :require_passkey, 30, :release_undelivered)
             """,
             **history.terms,
         )
@@ -159,6 +159,9 @@ def outcomes(queues, labels):
     for event in harness.emitted:
         # A notice's freeze answers no request, and whether it was needed depends on the time.
         if event.type == "dispute.accepted" and "~" in event.data["dispute_id"]:
+            continue
+        # So does a period that a funding starts, if that was booked after the delivery.
+        if event.type == "hold.scheduled" and event.data["event_id"] == str(event.event_id):
             continue
         # Whether a withdrawal was pending on its way depends on the time.
         if (event_id := event.data.get("event_id")) and event.type != "withdrawal.pending":

@@ -52,11 +52,20 @@ groups:
           summary: 'Banking by hand: {{ $labels.what }} have waited for more than a business day'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#payments-or-statements-wait-for-an-operator'
 
+      # Some parcels are always late, and the shop is told first.
+      - alert: HoldfastDeliveriesOverdue
+        expr: 'max(holdfast_todo_oldest_seconds{kind="deliveries", installation=""}) > 14 * 86400'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A delivery has been overdue for {{ $value | humanizeDuration }}, and its money stays held'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#deliveries-are-overdue'
+
       # Covers every kind, including new ones, except those that another rule reports in full and sooner.
       - alert: HoldfastTodoOverdue
         expr: |-
           max by (kind) (holdfast_todo_oldest_seconds{
-            kind!~"shortfall|payments_to_take",
+            kind!~"shortfall|payments_to_take|deliveries",
             kind!~"data_loss|failed_audit|stopped_processes|unreconciled|paused|paused_releases|unprocessed",
             kind!~"proposals|reviews|failed_refunds|card_refunds|suspense|disputes|full_queues|webhooks",
             installation=""

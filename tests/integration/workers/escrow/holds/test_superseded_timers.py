@@ -197,7 +197,7 @@ def test_hold_coming_due_during_a_replay_is_released_after_the_replay(story, har
 
 @pytest.mark.parametrize(("delivered", "released"), [(1, 4), (31, 34), (None, 63)])
 def test_timers_are_renewed_throughout_a_long_wait_for_delivery(harness, clock, delivered, released):
-    story = Story(harness, clock, period_starts="delivery", delivery_days=60)
+    story = Story(harness, clock, period_starts="delivery", delivery_days=60, release_undelivered=True)
     story.fund_at(HOUR)
     if delivered:
         story.go_to(delivered * DAY)
