@@ -30,7 +30,7 @@ class ShopList(Generic[_Record]):
 
     def read(self, snapshot: Snapshot, shop_id: ShopId, query: ListQuery) -> ListPage:
         """Return a page; raises `Problem` if the cursor is not one of this list."""
-        states = query.model_dump(include={"state", "share_state"})
+        states = query.model_dump(include={"state", "share_state", "awaits"})
         only = ListFilter(shop_id, query.seller_id, start=query.from_, end=query.to, **states)
         after = self._read_cursor(query.cursor) if query.cursor else None
         found = self.records.page(snapshot.connection, only, BoundedScan(), after, query.limit)

@@ -90,6 +90,10 @@ class OrdersQuery(ListQuery):
         ShareState | None,
         Field(description="The state of the share of `seller_id`, or of any. `held` includes `frozen`."),
     ] = None
+    awaits: Annotated[
+        Literal["delivery"] | None,
+        Field(description="Only orders whose share of `seller_id`, or any, has `awaits_delivery`."),
+    ] = None
 
 
 class WithdrawalsQuery(ListQuery):

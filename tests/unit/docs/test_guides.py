@@ -33,6 +33,7 @@ def test_hold_wait_reasons_are_documented_in_order_of_precedence() -> None:
         hold = HoldFacts(
             HoldState.FROZEN if "disputed" in causes else HoldState.HELD,
             is_due="period" not in causes,
+            awaits_delivery="delivery" in causes,
             awaits_room="exposure" in causes,
             seller_frozen="seller_frozen" in causes,
             refund_needs_people="people" in causes,

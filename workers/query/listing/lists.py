@@ -8,7 +8,7 @@ Each noun declares a `Listing`: its filters and how to load its records. `Listin
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
-from typing import Any, ClassVar, Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Generic, Literal, NamedTuple, Protocol, TypeVar
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -49,6 +49,8 @@ class ListFilter:
 
     # Of orders.
     share_state: str | None = None
+    # What a share must wait for, whatever else it lacks.
+    awaits: Literal["delivery"] | None = None
     why: str | None = None
     buyer: str | None = None
     reference: str | None = None

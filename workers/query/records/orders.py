@@ -182,7 +182,11 @@ def _filter(connection: Connection, only: ListFilter, fence: str) -> Filter[Orde
         amount="p.amount_minor = :amount",
         currency="p.currency = :currency",
     )
-    if share := only.given(seller="h.seller_id = :seller", share_state=_is_in(only.share_state)):
+    if share := only.given(
+        seller="h.seller_id = :seller",
+        share_state=_is_in(only.share_state),
+        awaits=f"{is_open_hold_sql('h')} AND {awaits_delivery_sql('h')}",
+    ):
         by_index = [] if fence else only.given(shop="h.shop_id = :shop") or [in_any_shop_sql("h")]
         conditions.append(_has_share(" AND ".join(by_index + share), fence))
     if only.state == OrderState.PARTLY_RELEASED:
@@ -207,10 +211,11 @@ def _filter(connection: Connection, only: ListFilter, fence: str) -> Filter[Orde
 
 def _ranges(only: ListFilter) -> list[Index]:
     # A rejected order has no holds, and so no shares.
-    rejected = [] if only.seller or only.share_state else _PAYMENTS.by_state([OrderState.REJECTED])
+    share_state = only.share_state or (HoldState.HELD if only.awaits else None)
+    rejected = [] if only.seller or share_state else _PAYMENTS.by_state([OrderState.REJECTED])
     if only.state == OrderState.REJECTED:
         return rejected
-    held = [_HOLDS] if only.seller else _HOLDS.by_state(_HOLD_STATES[only.share_state or only.state])
+    held = [_HOLDS] if only.seller else _HOLDS.by_state(_HOLD_STATES[share_state or only.state])
     return held if only.state else held + rejected
 
 

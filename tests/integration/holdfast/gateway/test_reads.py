@@ -20,7 +20,7 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
 from tests.workflow_support.passkeys import Device
-from tests.workflow_support.shops import HandlerShop
+from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
 from workers.query.records.refunds import REFUND_STATES
@@ -92,6 +92,24 @@ def test_order_list_pages_have_each_order_once_latest_first(harness, shop, monke
     at = shop.get("orders")["items"][0]["created_at"]
     assert shop.ids("orders", **{"from": at}) == [last]
     assert shop.ids("orders", to=at) == listed[1:]
+
+
+def test_order_list_selects_the_shares_that_await_a_delivery(harness, shop):
+    shop.order()
+    start_periods_at_delivery(harness, shop.id)
+    delivered = shop.order()
+    refunded = shop.order()
+    cart = shop.order(splits={"s-1": 100, "s-2": 200})
+    frozen = shop.order()
+    shop.refunds(refunded, {"s-1": 10_000}, "r-1")
+    shop.disputes(frozen, "d-1")
+    harness.send_buyer_requests(
+        events.order_delivered(shop.id, delivered), events.order_delivered(shop.id, cart, "s-1")
+    )
+    assert shop.ids("orders", awaits="delivery", limit=1) == [frozen["order_id"], cart["order_id"]]
+    assert shop.ids("orders", awaits="delivery", seller_id="s-1") == [frozen["order_id"]]
+    [listed] = shop.get("orders", awaits="delivery", seller_id="s-2")["items"]
+    assert [share["awaits_delivery"] for share in listed["shares"]] == [False, True]
 
 
 def test_state_filter_lists_each_order_under_its_own_state(harness, shop):

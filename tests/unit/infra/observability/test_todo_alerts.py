@@ -28,6 +28,10 @@ _OWN_RULES = {
     TaskKind.CARD_REFUNDS: ("HoldfastCardItemsOverdue", {'holdfast_card_items_overdue{what="refunds"}': 1}),
     TaskKind.SUSPENSE: ("HoldfastSuspenseCredits", {"holdfast_suspense_credits": 1}),
     TaskKind.DISPUTES: ("HoldfastStaleDisputes", {"holdfast_stale_disputes": 1}),
+    TaskKind.DELIVERIES: (
+        "HoldfastDeliveriesOverdue",
+        {f'{TODO_OLDEST_SECONDS}{{kind="deliveries"}}': 15 * 86_400},
+    ),
     TaskKind.FULL_QUEUES: ("HoldfastShopQueueFull", {"holdfast_full_event_queues": 1}),
     TaskKind.WEBHOOKS: (
         "HoldfastWebhooksWait",

@@ -110,6 +110,35 @@ tests:
         alertname: HoldfastRequestsNotExecuted
         exp_alerts: []
 
+  - name: HoldfastDeliveriesOverdue fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_todo_oldest_seconds{kind="deliveries"}'
+        values: '1296000x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastDeliveriesOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'A delivery has been overdue for 15d 0h 0m 0s, and its money stays held'
+              runbook_url: 'https://docs.example.com/runbook.html#deliveries-are-overdue'
+
+  - name: HoldfastDeliveriesOverdue stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_todo_oldest_seconds{kind="deliveries"}'
+        values: '1123200x20'
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: HoldfastDeliveriesOverdue
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: HoldfastTodoOverdue
+        exp_alerts: []
+
   - name: HoldfastTodoOverdue fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
