@@ -93,6 +93,7 @@ nav:
       - Cases:
           - finance/unmatched-credits.md
           - finance/partial-chargebacks.md
+          - finance/record-deliveries.md
           - finance/card-settlements.md
           - finance/personal-data.md
           - finance/move-in.md

@@ -592,6 +592,7 @@ class HoldScheduled(OutgoingData):
 
     After a funding, it answers no request, and `event_id` is its own id. A transfer order's hold can get
     several of these events, because a later funding starts its period again; the latest `release_at` applies.
+    If operators have recorded the delivery, `event_id` names no event of the shop.
     """
 
     TYPE: ClassVar[str] = "hold.scheduled"

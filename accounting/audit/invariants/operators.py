@@ -39,6 +39,7 @@ ALWAYS: Final = {
     "loss withdraw": "loss_withdrawn",
     "order cancel": "order_cancelled",
     "order end-postponement": "postponement_ended",
+    "order record-delivery": "delivery_recorded",
     "provider correct": "card_order_corrected",
     "provider match": "settlement_matched",
     "provider resolve": "settlement_line_resolved",

@@ -43,7 +43,16 @@ _POSTPONEMENT_WAS_REPORTED: Final = f"""EXISTS (
                 AND acted_at > e.occurred_at - {OVERLAP}) END
 )"""
 
-# The evidence of a delivery is its answer, which is in the hash chain, and the shop's event in the inbox.
+# For a delivered hold `h` and its answer `e`: the shop has reported it, or operators have recorded it.
+_DELIVERY_WAS_REPORTED: Final = """CASE
+    WHEN (SELECT type = 'order.delivered' FROM inbox
+          WHERE source = '/shops/' || h.shop_id AND event_id = e.data ->> 'event_id') THEN true
+    ELSE EXISTS (
+        SELECT FROM public.operator_actions
+        WHERE (subject, action) = (h.shop_id || '/' || h.order_id, 'delivery_recorded')
+          AND details -> 'sellers' @> to_jsonb(h.seller_id)) END"""
+
+# The evidence of a delivery is its answer, which is in the hash chain, and its report.
 # That of a start at funding is its event. Either may come after the other, and then has the later date.
 _PROTECTION_PERIOD_IS_EXACT = f"""
     SELECT h.hold_id::text AS example,
@@ -63,8 +72,7 @@ _PROTECTION_PERIOD_IS_EXACT = f"""
                 AND CASE WHEN h.delivered_at IS NULL THEN true ELSE h.delivered_at >= h.held_at AND coalesce((
                     SELECT CAST(e.data ->> 'release_at' AS timestamptz) BETWEEN h.release_at
                                - coalesce(h.period_started_at - h.held_at, interval '0') AND h.release_at
-                           AND (SELECT type = 'order.delivered' FROM inbox
-                                WHERE source = '/shops/' || h.shop_id AND event_id = e.data ->> 'event_id')
+                           AND {_DELIVERY_WAS_REPORTED}
                     FROM events AS e WHERE e.event_id = {_SCHEDULED}), false) END) AS broken
     FROM holds AS h
     LEFT JOIN payments AS p ON p.payment_id = h.payment_id

@@ -169,6 +169,9 @@ def page_about(command: str, values: Values) -> str:
     """Link to the page on which a command's effect shows."""
     shop = values.get("shop")
     group = command.partition(" ")[0]
+    orders = _items(values.get("order", ""))
+    if group == "order" and len(orders) == 1:
+        return link_to("order", shop, orders[0])
     pages = (
         ("id", url("/quarantine/message", id=values.get("id"))),
         ("settlement", url("/settlement", provider=values.get("name"), id=values.get("settlement"))),

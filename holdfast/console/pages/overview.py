@@ -164,6 +164,7 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.DELIVERIES: _Wording(
         "Follow up overdue deliveries",
         "Their money stays held. Ask the shop to report or postpone the delivery, or to refund the buyer.",
+        forms={None: {"order-record-delivery": "Record the delivery"}},
     ),
     TaskKind.QUARANTINE: _Wording(
         "Replay or discard messages", "They could not be processed.", "/quarantine"

@@ -1,5 +1,6 @@
 """Deliveries, which start the protection period, and cancellations, which end an unpaid order."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 from uuid import UUID
@@ -9,12 +10,13 @@ from infra.messaging.asked_again import copy_id
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
-from ledger.ids import OrderId, hold_scheduled_id, order_closed_id, refund_part_id
+from ledger.ids import OrderId, SellerId, hold_scheduled_id, order_closed_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import HoldState
 from schemas.order_updates import OrderCancelled, OrderDelivered
 from schemas.outgoing import HeldPart, HoldScheduled, OrderClosed
 from schemas.reasons import Reason
+from workers.business_keys import OrderKey
 from workers.escrow.clawbacks.sharing import deduct_from_refunds
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import OrderMoney, decide_delivery, refuse_cancellation
@@ -36,28 +38,41 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
     if isinstance(holds, Refused):
         reject(work, event, holds)
         return
-    hold_ids = [hold.hold_id for hold in holds]
-    before = find_release_times(work.connection, hold_ids)
-    after = mark_delivered(work.connection, hold_ids)
+    sellers = {hold.hold_id: hold.seller_id for hold in holds}
+    book_deliveries(work, (order.shop_id, order.order_id), sellers, event_id=event.envelope.id)
+    change_answers(work.connection, {event.key: hold_scheduled_id(holds[0].hold_id)})
+
+
+def book_deliveries(
+    work: UnitOfWork, order: OrderKey, sellers: Mapping[UUID, SellerId], *, event_id: str
+) -> dict[UUID, datetime]:
+    """
+    Deliver an order's locked holds, given with their sellers, and emit `hold.scheduled` for each.
+
+    Return the release times of those whose first delivery this is.
+    """
+    shop_id, order_id = order
+    before = find_release_times(work.connection, list(sellers))
+    after = mark_delivered(work.connection, list(sellers))
     moved: dict[UUID, datetime] = {}
-    for hold in holds:
-        scheduled_id = hold_scheduled_id(hold.hold_id)
-        release_at = after.get(hold.hold_id)
+    for hold_id, seller_id in sellers.items():
+        scheduled_id = hold_scheduled_id(hold_id)
+        release_at = after.get(hold_id)
         if release_at is None:
-            work.answer_again([scheduled_id], shop_id=order.shop_id, event_id=event.envelope.id)
+            work.answer_again([scheduled_id], shop_id=shop_id, event_id=event_id)
             continue
         scheduled = HoldScheduled(
-            hold_id=str(hold.hold_id),
-            order_id=order.order_id,
-            seller_id=hold.seller_id,
+            hold_id=str(hold_id),
+            order_id=order_id,
+            seller_id=seller_id,
             release_at=release_at,
-            event_id=event.envelope.id,
+            event_id=event_id,
         )
-        work.emit(scheduled_id, order.shop_id, scheduled)
-        if release_at != before[hold.hold_id]:
-            moved[hold.hold_id] = release_at
+        work.emit(scheduled_id, shop_id, scheduled)
+        if release_at != before[hold_id]:
+            moved[hold_id] = release_at
     set_timers(work, moved)
-    change_answers(work.connection, {event.key: hold_scheduled_id(hold_ids[0])})
+    return after
 
 
 def repeat_schedules(work: UnitOfWork, duplicate: InboundEvent, data: OrderDelivered) -> None:

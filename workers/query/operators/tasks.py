@@ -498,7 +498,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'order'",
         id="order_id",
         detail="'seller ' || seller_id",
-        target=_object(shop="shop_id", order="order_id"),
+        target=_object(shop="shop_id", order="order_id", seller="seller_id"),
         **_MONEY | {"amount": left_of_hold_sql("h")},
     ),
     TaskKind.QUARANTINE: _cases("recorded_messages WHERE state = 'open'", "first_seen_at", "record_id"),

@@ -38,7 +38,7 @@ _ON_SELLERS = (
     "withdrawal_limits_",
 )
 _ON_WITHDRAWALS = ("withdrawal_", "shop_payout_", "payout_")
-_ON_ORDERS = ("refund_", "dispute_")
+_ON_ORDERS = ("refund_", "dispute_", "delivery_")
 
 
 def read_rows(connection: Connection, statement: str, values: Row) -> list[Row]:

@@ -475,6 +475,12 @@ def an_unpaid_order(world):
     return world.shop, order["order_id"]
 
 
+@case("order record-delivery")
+def undelivered_orders(world):
+    execute(world.harness, UpdateShop(shop=world.shop, period_starts="delivery"))
+    return world.shop, "--order", world.paid_order()["order_id"], "--order", world.paid_order()["order_id"]
+
+
 @case("order end-postponement")
 def a_postponed_order(world):
     execute(world.harness, UpdateShop(shop=world.shop, period_starts="delivery", postpone_days=90))

@@ -13,6 +13,7 @@ from holdfast.console.forms.catalogue import FORMS
 from tests.integration.holdfast.console.chores import a_credit
 from tests.integration.holdfast.console.office import open_office, text_of, value_of
 from tests.integration.workers.payout.verification.verification_support import require
+from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
 
 SELLER = "shop=lantern&seller=s-4"
 
@@ -101,6 +102,21 @@ def test_confirmation_spells_out_what_an_empty_field_means(ada):
     assert "Refund Nothing" in text_of(
         ada.submit("/actions/dispute-resolve?shop=lantern&dispute=d-1", why="x")
     )
+
+
+def test_deliveries_are_recorded_from_an_orders_page(office, ada, finish):
+    shop = HandlerShop(office.harness)
+    start_periods_at_delivery(office.harness, shop.id)
+    first, second = (shop.order()["order_id"] for _ in range(2))
+    page = f"/order?shop={shop.id}&id={first}"
+    [form] = re.findall(r'href="/actions/(order-record-delivery[^"]*)"', ada.get(page).text)
+    assert first in ada.read(f"/actions/{html.unescape(form)}")
+
+    finish(html.unescape(form), order=f"{first}\n{second}")
+    delivered = "SELECT count(delivered_at) FROM holds WHERE shop_id = :shop"
+    assert office.harness.value(delivered, shop=shop.id) == 2
+    assert "Record the delivery" not in ada.read(page)
+    assert "by ada, approved by ben" in ada.read(page)
 
 
 def test_limits_are_set_shown_and_removed(office, ada, finish):
