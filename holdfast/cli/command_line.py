@@ -71,7 +71,7 @@ class HoldfastCommand(TyperCommand):
                 error.message = str(BareDecimal(bare.whole, bare.fraction, currency))
             elif not error.message and _is_choice(error.param):
                 # It is missing, and the names of its choices do not tell which one fits.
-                error.message = error.param.help or ""
+                error.message = (error.param.help or "").removesuffix(".")
             raise
 
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401 - as above
