@@ -116,8 +116,8 @@ class CreateShop(SetTerms):
         PeriodStart,
         Option(
             help="When the buyer's protection period starts: `delivery` for parcels and other goods that come"
-            " later; `funding` for what the buyer gets on paying, such as a download; `payment` only with"
-            " --funding announced."
+            " later; `funding` for what the buyer gets on paying, such as a download; `payment` for a shop"
+            " with --funding announced."
         ),
     ]
     accept_overpayments: Annotated[
