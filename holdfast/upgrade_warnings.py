@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from typing import Final
 
-from sqlalchemy import Connection, select
+from sqlalchemy import Connection
 
 from accounting.amounts import money
 from infra.postgres.deployment import Gate
 from infra.postgres.engine import lift_time_outs
-from infra.postgres.tables import shops
 from ledger.protection_period import DEFAULT_POSTPONE_DAYS, PeriodStart
 from workers.query.records.undelivered_holds import find_undelivered_holds
+from workers.query.shops.shop_list import find_shops
 
 _SHOWN_HOLDS: Final = 10
 
@@ -40,12 +40,9 @@ def _warn_of_undelivered_holds(connection: Connection) -> Iterator[str]:
 
 
 def _warn_of_early_periods(connection: Connection) -> Iterator[str]:
-    early_shops = (
-        select(shops.c.shop_id, shops.c.period_starts, shops.c.postpone_days)
-        .where(shops.c.period_starts != PeriodStart.DELIVERY.value, shops.c.closing_since.is_(None))
-        .order_by(shops.c.shop_id)
-    )
-    for shop in connection.execute(early_shops):
+    for shop in find_shops(connection):
+        if shop.period_starts == PeriodStart.DELIVERY or shop.state == "closing":
+            continue
         postpone_days = shop.postpone_days or DEFAULT_POSTPONE_DAYS
         yield (
             f"shop {shop.shop_id} starts the protection period at {shop.period_starts}, so a seller can be"

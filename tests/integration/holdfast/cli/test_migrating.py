@@ -16,7 +16,7 @@ from infra.postgres.migrate import migrate
 from infra.postgres.revisions import head_revision
 from infra.postgres.roles import role_name
 from infra.settings import load_settings, read_schema
-from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, database_engine
+from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, database_engine, unfinalized
 
 pytestmark = pytest.mark.typed_names
 
@@ -114,6 +114,13 @@ def init_request(tmp_path, database_url, broker_url, test_servers):
     )
     management_url = test_servers.rabbitmq.management_url
     return InstallRequest(tmp_path, database_url, management_url, is_production=False)
+
+
+def test_init_gives_the_upgrades_warnings_until_it_is_finalized(init_request, harness):
+    warning = f"shop {harness.a_shop()} starts the protection period at payment"
+    with unfinalized(harness.engine, "0154"):
+        assert warning in "\n".join(Installation(init_request).find_warnings())
+    assert warning not in "\n".join(Installation(init_request).find_warnings())
 
 
 def test_init_accepts_a_newer_schema_only_while_it_is_compatible(init_request, rolled_back, owner):

@@ -4,15 +4,11 @@ import re
 
 import pytest
 
-from holdfast.deploy.installation import Installation
-from tests.integration.holdfast.cli.test_migrating import init_request
 from tests.integration.workers.escrow.disputes.dispute_support import held_order
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh, order_delivered
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.plain_shops import create_plain_shop
-
-__all__ = ["init_request"]
 
 RELEASE_0_12 = "0154"
 
@@ -63,9 +59,6 @@ def test_printed_command_switches_a_shop_to_deliveries(cli, harness, period_star
     assert f"shop {shop} starts" not in cli("migrate").err
 
 
-def test_init_gives_the_same_warnings_and_both_stop_after_finalizing(cli, harness, init_request):
-    warning = f"shop {a_shop(harness, 'funding')} starts the protection period at funding"
-    with unfinalized(harness.engine, RELEASE_0_12):
-        assert warning in "\n".join(Installation(init_request).find_warnings())
-    assert warning not in "\n".join(Installation(init_request).find_warnings())
+def test_finalized_installation_gets_no_warning(cli, harness):
+    a_shop(harness, "funding")
     assert cli("migrate").err == ""
