@@ -115,8 +115,8 @@ class Order(Subject):
     async def send(self, type_, *, may=(), **fields):
         return await self.shop.send(self, type_, {"order_id": self.id, **fields}, may=may)
 
-    async def report(self):
-        """Report the order to Holdfast, and later its delivery."""
+    async def report(self, *, reports_delivery=True):
+        """Report the order to Holdfast, and later its delivery, unless the story does that."""
         splits = [
             item.part(item.price)[0] | ({} if item.fee is None else {"fee": item.fee}) for item in self.items
         ]
@@ -140,9 +140,16 @@ class Order(Subject):
             await self.postpone(late_days + 2)
             # The promised date does not move while the shop waits for the answer, so neither do the goods.
             waited_days = (time.time() - asked_at) / DAY_SECONDS
-            self.shop.world.play(self, self._deliver(late_days - waited_days))
-        elif self.shop.terms.period_starts == "delivery" and self.rng.random() < 0.7:
-            self.shop.world.play(self, self._deliver(self.rng.random()))
+            self.shop.world.play(self, self.deliver(late_days - waited_days))
+        elif reports_delivery and self.shop.terms.period_starts == "delivery":
+            self.shop.world.play(self, self.deliver(self._draw_days_to_delivery()))
+
+    def _draw_days_to_delivery(self):
+        """Three in ten parcels miss their deadline, some by more than a protection period."""
+        if self.rng.random() < 0.7:
+            return self.rng.random()
+        late_days = self.shop.world.rng(f"{self.id} parcel").uniform(0, self.protection_days + 1)
+        return self.shop.terms.delivery_days + late_days
 
     async def postpone(self, for_days):
         """Promise the goods for a later date, and return whether Holdfast has accepted that."""
@@ -159,7 +166,7 @@ class Order(Subject):
         """Wait for the goods of a pre-order."""
         await until(lambda: not self.is_pre_order or self._delivered_at < math.inf, f"{self.id} to arrive")
 
-    async def _deliver(self, after_days):
+    async def deliver(self, after_days=0):
         await days(after_days)
         self._delivered_at = time.time()
         await self.send("order.delivered", may=["already_resolved"])
@@ -274,8 +281,11 @@ class Order(Subject):
         terms = self.shop.terms
         period = self.protection_days * DAY_SECONDS
         expected_at = max(self._promised_at, self._reported_at + terms.delivery_days * DAY_SECONDS)
-        start = min(self._delivered_at, expected_at)
-        fundings = [funded_at() for funded_at in self.fundings] if terms.period_starts == "funding" else []
+        is_from_delivery = terms.period_starts == "delivery"
+        needs_delivery = is_from_delivery and not terms.release_undelivered
+        start = self._delivered_at if needs_delivery else min(self._delivered_at, expected_at)
+        follows_funding = terms.period_starts != "payment" and terms.funding == "confirmed"
+        fundings = [funded_at() for funded_at in self.fundings] if follows_funding else []
         first = (0, max([start, *fundings[:1]]) + period)
         # A pause may miss the release of a hold that was already due.
         pauses = [(since, end) for since, end in self.shop.release_pauses if since < first[1]]

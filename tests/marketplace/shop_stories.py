@@ -11,6 +11,7 @@ from tests.marketplace.cases import Case
 from tests.marketplace.clock import DAY_SECONDS, days, until
 from tests.marketplace.notice_stories import NOTICE_STORIES
 from tests.marketplace.order import Article, Item, Order
+from tests.marketplace.parcel_stories import PARCEL_STORIES
 from tests.marketplace.passkey_stories import PASSKEY_STORIES
 from tests.marketplace.promises import Promise, money, require
 from tests.marketplace.seller import Seller
@@ -437,6 +438,28 @@ async def sells_pre_orders(shop):
     await asyncio.gather(
         *itertools.starmap(play, itertools.product((is_disputed, is_returned_late), (False, True)))
     )
+
+
+@in_own_shop(period_starts="delivery", delivery_days=2, deposit=100_00)
+async def has_missing_parcels(shop):
+    seller = await _new_seller(shop)
+
+    async def play(story, is_card):
+        order = seller.new_order(100_00, is_card=is_card)
+        await order.report(reports_delivery=False)
+        await story(order)
+        await order.ends()
+
+    await asyncio.gather(*itertools.starmap(play, itertools.product(PARCEL_STORIES, (False, True))))
+
+
+@in_own_shop(period_starts="delivery", delivery_days=2, release_undelivered=True)
+async def sends_parcels_without_tracking(shop):
+    order = (await _new_seller(shop)).new_order(100_00)
+    await order.report(reports_delivery=False)
+    order.pay()
+    await order.ends()
+    require(not order.events("delivery.overdue"), Promise.SHOP, "an untracked parcel was overdue", order)
 
 
 @in_own_shop(deposit=50_00)

@@ -13,6 +13,7 @@ _DEALT = {
     "has_rf_references",
     "require_passkey",
     "postpone_days",
+    "release_undelivered",
     "notice_share",
 }
 
@@ -30,6 +31,7 @@ class Terms:
     period_starts: str = "payment"
     delivery_days: int = 0
     postpone_days: int = 0
+    release_undelivered: bool = False
     refund_days: int = 0
     refund_advance: int = 0
     credit_limit: int = 0
@@ -100,6 +102,7 @@ class Terms:
             period_starts=self.period_starts,
             delivery_days=self.delivery_days,
             postpone_days=self.postpone_days,
+            release_undelivered=self.release_undelivered,
             refund_days=self.refund_days,
             refund_advance=euros(self.refund_advance),
             credit_limit=euros(self.credit_limit),
