@@ -1190,6 +1190,9 @@ CREATE TABLE public.api_check (
     decided_until timestamp with time zone,
     outage_started_at timestamp with time zone,
     problem text,
+    passed_urls text[] DEFAULT '{}'::text[] NOT NULL,
+    new_url_problem text,
+    is_switched_off boolean DEFAULT false NOT NULL,
     CONSTRAINT api_check_only_one_check CHECK (only_one)
 );
 

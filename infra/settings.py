@@ -447,7 +447,8 @@ class Settings(BaseSettings):
     ] = None
     """
     The API's address as shops use it, such as `https://escrow.example.com`. Relays
-    [check it](interruptions.md#check-the-api) every second, and delay releases while it cannot be reached.
+    [check it](interruptions.md#check-the-api) every second, and delay releases while it cannot take a
+    dispute. `init --api-url` sets it. An empty value switches the check off.
     """
 
     sellers_address: str = "127.0.0.1"

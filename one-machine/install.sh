@@ -267,10 +267,11 @@ set_up_holdfast() {
         add_operator_account "$operator"
         options+=(--operator "$operator")
     done
+    # Before `init`, which would otherwise have the relay go through DNS.
+    set_api_check
     echo "Each operator now types a password for the web console. Nobody may learn both."
     as_administrator init --out "$config_dir" --bank-profile "$profile" "${options[@]}" --proxies 127.0.0.1 \
         --api-url "https://escrow.$DOMAIN" --sellers-url "https://payouts.$DOMAIN" --json <&3 >/dev/null
-    set_api_check
     remember identity "$DOMAIN $OPERATORS"
 }
 

@@ -271,8 +271,7 @@ verify_broker_users() (
 # A relay of the old release gets the setting when it is replaced.
 start_api_check() {
     local units unit
-    set_api_check_if_it_passes
-    has_api_check_setting || return 0
+    set_api_check
     units=$(list_processes)
     for unit in $units; do
         if [[ $unit == holdfast-relay@* ]] && runs_new_release "$unit" && ! has_api_check "$unit"; then

@@ -6,6 +6,8 @@ from typing import Final
 from holdfast.launcher.catalogue import PROCESSES, Process
 
 BANK_PORT: Final = 8700
+API: Final = PROCESSES["api"]
+RELAY: Final = PROCESSES["relay"]
 BANK: Final = PROCESSES["bank"]
 SELLERS: Final = PROCESSES["sellers"]
 APPROVALS: Final = PROCESSES["approvals"]
@@ -111,6 +113,7 @@ def optional_secrets_of(process: Process) -> tuple[str, ...]:
         "old_encryption_keys",
         *(["query_database_url"] if process.name in {"query", "api"} else []),
         *(["sellers_public_key"] if process == APPROVALS else []),
+        *(["api_check_url"] if process == RELAY else []),
     )
 
 

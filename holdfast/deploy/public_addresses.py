@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from accounting.errors import BadUsage
-from holdfast.deploy.processes import SELLERS
+from holdfast.deploy.processes import API, RELAY, SELLERS
 from holdfast.deploy.secret_files import SETTINGS, SecretFiles
 from holdfast.web_server import Listener, read_proxies
 from infra.production import is_loopback
@@ -24,18 +24,22 @@ def add_public_addresses(
     """
     Add, in memory, the settings with which each process in `urls` is reached at its URL.
 
+    The relays get the API's URL to check, unless they have that setting already, even an empty one.
+
     Raises:
         BadUsage: a URL or certificate is unusable, or a file has another value.
     """
-    if not is_host and (proxies or urls.keys() - {SELLERS.name}):
-        raise BadUsage("for containers, give only --sellers-url: their deployment files have the rest")
+    if not is_host and (proxies or urls.keys() - {API.name, SELLERS.name}):
+        raise BadUsage(
+            "for containers, give only --api-url and --sellers-url: their deployment files have the rest"
+        )
     if proxies and not urls:
         raise BadUsage("--proxies needs --api-url, --sellers-url or --console-url")
     for name, url in urls.items():
         parts = urlsplit(url)
         if parts.scheme != "https" or parts.path not in {"", "/"} or parts.query or parts.fragment:
             raise BadUsage(f"--{name}-url must have the form https://HOST:PORT")
-        settings = {} if name == "api" else {"url": url.removesuffix("/")}
+        settings = {} if name == API.name else {"url": url.removesuffix("/")}
         if is_host:
             settings |= _behind_proxy(name, proxies) if proxies else _serving_tls(files.folder, name, url)
         for suffix, value in settings.items():
@@ -47,6 +51,8 @@ def add_public_addresses(
                     f"{files.path(file)} has {variable_of(setting)}={stored}, not {value}: leave out"
                     f" --{name}-url, or change that file"
                 )
+    if API.name in urls and not files.has(RELAY.name, "api_check_url"):
+        files.add(RELAY.name, "api_check_url", urls[API.name].removesuffix("/"))
 
 
 def _behind_proxy(name: str, proxies: str) -> dict[str, str]:

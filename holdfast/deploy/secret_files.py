@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from accounting.errors import CommandFailed
-from holdfast.deploy.processes import optional_secrets_of, secret_key, secrets_of
+from holdfast.deploy.processes import RELAY, optional_secrets_of, secret_key, secrets_of
 from holdfast.launcher.catalogue import LaunchError, Process
 from holdfast.launcher.env_files import read_file
 from infra.files import read_text, write_whole
@@ -56,6 +56,10 @@ class SecretFiles:
         except SettingsError as error:
             raise CommandFailed(f"{self.path(name)}: {error}") from error
 
+    def has(self, name: str, setting: str) -> bool:
+        """Whether a process has a setting's variable, even an empty one."""
+        return variable_of(setting) in self.environment(name)
+
     def first(self, names: Iterable[str], setting: str) -> str | None:
         """Return a setting from the first of the named processes' files that has it, or None."""
         return next(filter(None, (self.get(name, setting) for name in names)), None)
@@ -86,6 +90,9 @@ class SecretFiles:
             settings = (*secrets_of(process), *optional_secrets_of(process))
             values = {secret_key(setting): self.get(process.name, setting) for setting in settings}
             data = {key: value for key, value in values.items() if value} | dict(more.get(process.name, {}))
+            if process == RELAY and self.has(RELAY.name, "api_check_url"):
+                # An empty value switches the check off, which a missing one does not.
+                data.setdefault(secret_key("api_check_url"), "")
             documents.append(_manifest(namespace, "Secret", f"holdfast-{process.name}", "stringData", data))
         shared = {name: self.get(SETTINGS, name) for name in _SHARED_IN_KUBERNETES}
         if data := {variable_of(name): value for name, value in shared.items() if value}:

@@ -10,6 +10,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.policy import Resource
 from accounting.journal.restore_store import belongs_to_another_server
+from holdfast.doctor.api_check import check_api_watch
 from holdfast.doctor.backups import check_backups
 from holdfast.doctor.data_loss import check_data_loss
 from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
@@ -351,7 +352,7 @@ def _find_api_fault(api: ApiState, *, now: datetime) -> tuple[str, str] | None:
     if api.outage_started_at is not None:
         return (
             f"relays cannot reach the API ({api.problem})",
-            "check the API, its proxy and its certificate, and the relays' HOLDFAST_API_CHECK_URL",
+            "check the API, its broker, proxy and certificate, and the relays' HOLDFAST_API_CHECK_URL",
         )
     return None
 
@@ -400,6 +401,7 @@ _CHECKS: tuple[tuple[str, _Query], ...] = (
     ("sweep", _reconciler),
     ("payouts", _payouts),
     ("releases", _one(_releases)),
+    ("api check", check_api_watch),
     ("reviews", _one(_reviews)),
     ("encryption", _encryption),
     ("passkeys", check_passkeys),

@@ -26,7 +26,7 @@ from holdfast.gateway.reads import ReadRoute
 from holdfast.gateway.references import References
 from holdfast.gateway.resources import Resource
 from holdfast.gateway.responses import cloud_event, json_response, rejection, respond, respond_published
-from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE, POSTED
+from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE, POSTED, READY_PARAMETER
 from holdfast.gateway.sending import DATABASE_SECONDS, Sender
 from infra.failpoints import failpoint
 from infra.keys.own import find_own_public_keys
@@ -188,8 +188,10 @@ class Gateway:
         events = [cloud_event(event) for event in page.events]
         return json_response({"events": events, "next": page.next, "has_more": page.has_more, **archived})
 
-    async def get_keys(self, _request: Request) -> Response:
+    async def get_keys(self, request: Request) -> Response:
         """Return Holdfast's public keys, which need no authentication."""
+        if READY_PARAMETER in request.query_params:
+            await self._sender.require_broker()
         async with asyncio.timeout(DATABASE_SECONDS):
             return json_response(await self._own_keys.submit(None))
 

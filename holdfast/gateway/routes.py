@@ -15,6 +15,8 @@ from schemas.questions import (
 
 EVENTS_PATH: Final = "/v1/events"
 KEYS_PATH: Final = "/v1/keys"
+# With this parameter, `KEYS_PATH` fails unless the broker answers too. Relays check the API with it.
+READY_PARAMETER: Final = "ready"
 LINKS_PATH: Final = "/v1/seller-links"
 OPENAPI_PATH: Final = "/v1/openapi.json"
 IDEMPOTENCY_HEADER: Final = "Idempotency-Key"

@@ -19,6 +19,8 @@ from infra.settings import Settings
 
 # How long a request waits for the database before it is refused.
 DATABASE_SECONDS: Final = 10.0
+# Shorter than a relay's check waits, so that it gets a status.
+_PING_SECONDS: Final = 4.0
 
 
 class Sender:
@@ -32,6 +34,15 @@ class Sender:
         publish = partial(publisher.publish, timeout_s=settings.publish_timeout_seconds)
         # One for each type, so that a queue that does not confirm delays only its own events.
         self._publishers = {type_: Batcher(f"publish-{type_}", publish) for type_ in types}
+        # Anyone may ask, so all requests share one ping at a time.
+        self._pings: Batcher[None, bool] = Batcher(
+            "ping", lambda requests: [publisher.ping(timeout_s=_PING_SECONDS)] * len(requests)
+        )
+
+    async def require_broker(self) -> None:
+        """Raise `Problem` unless the broker answers on the connection that events take."""
+        if not await self._pings.submit(None):
+            raise unavailable("the broker is unavailable")
 
     async def submit(self, submission: Submission) -> tuple[Sequence[Sent], Sequence[EventProgress]]:
         """Publish the message, unless the workers have received all its events already."""

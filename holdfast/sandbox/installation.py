@@ -52,6 +52,7 @@ from holdfast.sandbox.programs import fetch_missing
 from holdfast.sandbox.readiness import wait_until_ready
 from holdfast.sandbox.services import is_private_url, services_in, start_services
 from holdfast.sandbox.variables import (
+    API_CHECK_VARIABLE,
     API_PORT_VARIABLE,
     BANK_VARIABLE,
     BROKER_VARIABLE,
@@ -436,6 +437,9 @@ class Installation:
 
         announce("starting the bank and the workers")
         shared, additions = self._process_environments(commands)
+        if counts[API_PROCESS]:
+            own_api = f"http://{LOOPBACK}:{self._api_port}"
+            additions["relay"][API_CHECK_VARIABLE] = self._caller.get(API_CHECK_VARIABLE, own_api)
         plan = Plan(commands, counts, stop_seconds(self._caller), additions)
         self._supervise(plan, shared)
         wait_until_ready(plan, self.folders)

@@ -11,11 +11,12 @@ import math
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import pika
 import pika.spec
 import structlog
+from pika.channel import Channel
 from pika.connection import Connection
 from pika.frame import Method
 
@@ -103,6 +104,15 @@ class Publisher:
         """The broker's reason for blocking publishers (low memory or disk); None if not blocked."""
         session = self._session
         return session.blocked_because if session is not None else None
+
+    def ping(self, *, timeout_s: float) -> bool:
+        """Whether the broker answers now. A silent connection counts as `connected` until it times out."""
+        session = self._session
+        if session is None or not session.ready:
+            return False
+        answered = threading.Event()
+        session.ping(answered.set)
+        return answered.wait(timeout_s)
 
     def connect(self) -> None:
         """Connect in the background now, instead of at the first publish."""
@@ -204,7 +214,7 @@ class Publisher:
 
 
 class _PublishingSession:
-    """The state of one connection. Every method except `wake` runs in the publisher's thread."""
+    """The state of one connection. Only `wake` and `ping` run outside the publisher's thread."""
 
     def __init__(
         self,
@@ -222,6 +232,7 @@ class _PublishingSession:
         self._closing = closing
         self._name = name
         self._channels: dict[Place, ExchangeChannel] = {}
+        self._ping_channel: Channel | None = None
         self.blocked_because: str | None = None
         self._wake_pending = False
         self._stopped = False
@@ -246,6 +257,20 @@ class _PublishingSession:
             return
         self._wake_pending = True
         self._connection.ioloop.add_callback_threadsafe(self._pump)
+
+    def ping(self, on_answer: Callable[[], None]) -> None:
+        """Send the broker a request that has no effect; callable from any thread."""
+        if not self._stopped:
+            self._connection.ioloop.add_callback_threadsafe(lambda: self._send_ping(on_answer))
+
+    def _send_ping(self, on_answer: Callable[[], None]) -> None:
+        if not self._connection.is_open:
+            return
+        channel = self._ping_channel
+        if channel is None or channel.is_closed:
+            self._ping_channel = self._connection.channel(on_open_callback=lambda _channel: on_answer())
+        elif channel.is_open:
+            channel.basic_qos(callback=lambda _frame: on_answer())
 
     def abandon(self) -> None:
         """Clean up after a lost connection: messages in flight will never be confirmed."""

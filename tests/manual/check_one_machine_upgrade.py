@@ -230,7 +230,8 @@ def finish_the_upgrade(shell, key, release):
 def check_upgraded(shell, key, release):
     assert read_environments(shell) == {release.environment}
     assert shell.machine.run("cat /storage/release") == NEW_RELEASE
-    wait_until(lambda: shell.machine.sql("SELECT problem IS NULL FROM api_check") == "t\n", "a check passes")
+    passes = "SELECT decided_until IS NOT NULL AND problem IS NULL FROM api_check"
+    wait_until(lambda: shell.machine.sql(passes) == "t\n", "a check passes")
     assert read_archived_commit(shell, key) == release.commit
     assert shell.machine.run("sudo -iu ada which holdfast") == f"{release.environment}/bin/holdfast\n"
 

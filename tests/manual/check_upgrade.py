@@ -131,6 +131,7 @@ class Site:
             (folder / name).mkdir()
         (folder / "etc/settings.env").write_text(
             f"HOLDFAST_PROTECTION_DAY_SECONDS={DAY_SECONDS}\nHOLDFAST_API_PORT={servers.ports['api']}\n"
+            f"HOLDFAST_API_CHECK_URL=http://127.0.0.1:{servers.ports['api']}\n"
             "HOLDFAST_CONSOLE_PORT=0\nHOLDFAST_SELLERS_PORT=0\nHOLDFAST_SELLERS_URL=http://127.0.0.1\n"
         )
         (folder / "profile.toml").write_text(PROFILE)

@@ -87,6 +87,7 @@ class Reader:
         self._bank_key = re.search(r"bank key add hausbank --ed25519 (\S+)", printed)[1]
 
     def init_for_containers(self, options, profile_folder):
+        # The example's host name leads to the API only outside the containers, so no relay may check it.
         command = re.sub(r"--(bank|api|console)-url \S+", "", commands_under("Install")[2])
         command = command.replace("/var/lib/holdfast-bank", profile_folder)
         self.init(command.replace("--out /etc/holdfast", options))

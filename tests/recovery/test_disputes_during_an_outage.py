@@ -1,11 +1,14 @@
 """A dispute that is sent in time, and retried, finds the money held although the database or API was down."""
 
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 import httpx
+import psycopg
 import pytest
 
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.http_api import an_http_shop, running_api
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.system import System
@@ -61,16 +64,45 @@ def test_a_dispute_that_got_503_over_the_deadline_still_freezes_the_hold(young_s
         system.close()
 
 
-def test_a_dispute_refused_by_a_stopped_api_still_freezes_the_hold(young_server, broker, tmp_path):
+@contextmanager
+def stopped(api, _broker_link):
+    api.kill()
+    yield
+    api.start()
+
+
+@contextmanager
+def without_its_broker(_api, broker_link):
+    broker_link.freeze()
+    yield
+    broker_link.thaw()
+
+
+def has_passed_a_check(database_url):
+    with psycopg.connect(database_url) as connection:
+        return connection.execute("SELECT FROM api_check WHERE decided_until IS NOT NULL").rowcount
+
+
+def send_status(http, dispute):
+    try:
+        return http.post("dispute.opened", dispute, "e-1").status_code
+    except httpx.TransportError:
+        return None
+
+
+@pytest.mark.parametrize(("broken", "status"), [(stopped, None), (without_its_broker, 503)])
+def test_a_dispute_refused_by_the_api_still_freezes_the_hold(young_server, broker, tmp_path, broken, status):
     url = young_server.url("holdfast")
     system = System(broker_url=broker.url, database_url=url, folder=tmp_path, day_seconds=DAY_SECONDS)
+    link = FrozenLink(broker.url)
     try:
         system.start(timeout_s=180)
-        with running_api(system, tmp_path) as api:
+        with running_api(system, tmp_path, broker_url=link.url, publish_timeout_seconds=2) as api:
             relay = system.processes["relay"]
             relay.stop()
             relay.use(HOLDFAST_API_CHECK_URL=api.url)
             relay.start()
+            wait_until(lambda: has_passed_a_check(url), what="the first check passes")
             http, shop = an_http_shop(system, api, "--funding", "announced", days=3)
             disputed = http.order()
             kept = http.order()
@@ -81,13 +113,11 @@ def test_a_dispute_refused_by_a_stopped_api_still_freezes_the_hold(young_server,
 
             # The period ends before the failure has lasted long enough to be an outage.
             wait_for(release_at - timedelta(seconds=5))
-            api.kill()
-            with pytest.raises(httpx.TransportError):
-                http.post("dispute.opened", dispute, "e-1")
-            assert datetime.now(UTC) < release_at
-            wait_for(release_at + timedelta(seconds=8))
-            back_at = datetime.now(UTC)
-            api.start()
+            with broken(api, link):
+                assert send_status(http, dispute) == status
+                assert datetime.now(UTC) < release_at
+                wait_for(release_at + timedelta(seconds=12))
+                back_at = datetime.now(UTC)
             api.wait_until_ready()
 
             assert http.ask("dispute.opened", dispute, "e-1").json()["type"] == "dispute.accepted"
@@ -96,4 +126,5 @@ def test_a_dispute_refused_by_a_stopped_api_still_freezes_the_hold(young_server,
             assert datetime.fromisoformat(released["released_at"]) > back_at + timedelta(seconds=DAY_SECONDS)
         assert system.broken_promises() == []
     finally:
+        link.close()
         system.close()

@@ -6,6 +6,7 @@ import json
 import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import httpx
@@ -23,6 +24,7 @@ from infra.messaging.signed_messages import unpack
 from schemas.examples import EXAMPLES
 from tests.integration.holdfast.console.certificates import a_certificate
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.http_api import (
     ACCOUNT,
     Api,
@@ -36,6 +38,7 @@ from tests.workflow_support.http_api import (
 )
 from tests.workflow_support.outsider import PASSWORD, Ed25519Key, fresh, signed
 from tests.workflow_support.system import sql
+from workers.relay.api_check import ApiProbe
 
 
 @pytest.fixture(scope="module")
@@ -541,6 +544,19 @@ def test_broker_outage_gives_503_for_writes_while_reads_continue(system, shop, t
         assert refused.headers["retry-after"] == "2"
         assert client.get("balance").status_code == 200
         assert "broker" in httpx.get(f"{cut_off.metrics_url}/readyz", trust_env=False).text
+        assert client.get("keys").status_code == 200
+        assert ApiProbe(cut_off.url).find_problem() == "status 503"
+
+
+def test_relays_check_fails_while_the_apis_broker_is_silent(system, tmp_path):
+    link = FrozenLink(system.environment["HOLDFAST_BROKER_URL"])
+    with closing(link), running_api(system, tmp_path, broker_url=link.url) as api:
+        probe = ApiProbe(f"{api.url}/v1")
+        wait_until(lambda: probe.find_problem() is None, what="the check passes")
+        link.freeze()
+        assert ApiProbe(api.url, timeout_seconds=0.5).find_problem() is not None
+        link.thaw()
+        wait_until(lambda: probe.find_problem() is None, what="the check passes again")
 
 
 def test_without_the_database_no_key_is_accepted(system, shop, tmp_path):
@@ -551,6 +567,7 @@ def test_without_the_database_no_key_is_accepted(system, shop, tmp_path):
         sql(system, f'ALTER ROLE "{login}" NOLOGIN')
         sql(system, "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE usename = %s", login)
         assert {response.status_code for _, response in every_request(client)} == {503}
+        assert ApiProbe(alone.url).find_problem() == "status 503"
         sql(system, f'ALTER ROLE "{login}" LOGIN')
         wait_until(lambda: client.get("events").status_code == 200, what="the API recovers")
 

@@ -14,7 +14,7 @@ from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
 from infra.settings import ADDRESS_PARAMETER
 from infra.tls import http_target
-from workers.escrow.interruptions.api_store import end_abandoned_check, find_api_state, record_check
+from workers.escrow.interruptions.api_store import end_abandoned_check, record_check, record_missing_url
 from workers.recovery.high_water_store import find_last_checkpoint
 
 log = structlog.get_logger(__name__)
@@ -22,8 +22,11 @@ log = structlog.get_logger(__name__)
 CHECK_SECONDS: Final = 1.0
 # How often a relay without the setting looks whether another one still checks.
 ABANDONED_SECONDS: Final = 10.0
+_VERSION: Final = "/v1"
 # It needs no authentication, and the API reads it from the database.
 _PATH: Final = "/v1/keys"
+# The API then asks its broker too. Release 0.12 ignores the parameter, so its API still passes.
+_QUERY: Final = b"ready=true"
 _TIMEOUT_SECONDS: Final = 5.0
 _MAX_BYTES: Final = 1 << 20
 _PROBLEM_CHARACTERS: Final = 200
@@ -39,11 +42,13 @@ class ApiProbe:
     """Requests the API as a shop's new connection would, but through no proxy."""
 
     def __init__(self, check_url: str, *, timeout_seconds: float = _TIMEOUT_SECONDS) -> None:
+        self.check_url = check_url
         _, self._tls = http_target(check_url)
         self._timeout_seconds = timeout_seconds
         public = httpx.URL(check_url).copy_with(query=None)
         [address] = parse_qs(urlsplit(check_url).query).get(ADDRESS_PARAMETER, [public.host])
-        self._url = public.copy_with(host=address, path=public.path.rstrip("/") + _PATH)
+        prefix = public.path.rstrip("/").removesuffix(_VERSION)
+        self._url = public.copy_with(host=address, path=prefix + _PATH, query=_QUERY)
         self._headers = {"Host": public.netloc.decode(), "Accept-Encoding": "identity"}
         self._server_name = public.raw_host.decode()
 
@@ -100,7 +105,12 @@ class ApiWatch:
             checkpoint = find_last_checkpoint(connection)
             if checkpoint is not None and not checkpoint.is_of_this_server:
                 return False
-            verdict = record_check(connection, started_at=started_at, problem=problem)
+            verdict = record_check(
+                connection, url=self._probe.check_url, started_at=started_at, problem=problem
+            )
+        if verdict is None:
+            _end_abandoned_check(self._engine, because="HOLDFAST_API_CHECK_URL has never passed")
+            return False
         for outage in verdict.outages:
             if outage.started_at != verdict.state.outage_started_at:
                 log.info(
@@ -116,11 +126,16 @@ class ApiWatch:
         self._has_failed = problem is not None
 
 
-def end_check_if_abandoned(engine: Engine) -> bool:
-    """In a relay without the setting, stop releases from waiting for checks that nobody makes any more."""
-    if poll(engine, find_api_state) is not None:
-        with engine.begin() as connection:
-            has_ended = end_abandoned_check(connection)
-        if has_ended:
-            log.warning("api_check_ended", because="no running relay has HOLDFAST_API_CHECK_URL")
+def end_check_if_abandoned(engine: Engine, *, is_switched_off: bool) -> bool:
+    """In a relay without an address, stop releases from waiting for checks that nobody makes any more."""
+    with engine.begin() as connection:
+        record_missing_url(connection, is_switched_off=is_switched_off)
+    _end_abandoned_check(engine, because="no running relay has HOLDFAST_API_CHECK_URL")
     return False
+
+
+def _end_abandoned_check(engine: Engine, *, because: str) -> None:
+    with engine.begin() as connection:
+        has_ended = end_abandoned_check(connection)
+    if has_ended:
+        log.warning("api_check_ended", because=because)

@@ -142,7 +142,8 @@ def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threadin
 def _plan_api_check(process: WorkerProcess) -> Loop:
     url = process.settings.api_check_url
     if url is None:
-        end_check = partial(api_check.end_check_if_abandoned, process.engine)
+        is_empty = "api_check_url" in process.settings.model_fields_set
+        end_check = partial(api_check.end_check_if_abandoned, process.engine, is_switched_off=is_empty)
         return Loop("api_check", end_check, api_check.ABANDONED_SECONDS)
     watch = api_check.ApiWatch(process.engine, api_check.ApiProbe(str(url)))
     return Loop("api_check", watch.check, api_check.CHECK_SECONDS)

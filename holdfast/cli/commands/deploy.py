@@ -122,7 +122,10 @@ ApiUrlOption = Annotated[
         "--api-url",
         rich_help_panel=_WEB,
         metavar="URL",
-        help="Serve the HTTP API at this https address, with api.crt and api.key from --out.",
+        help=(
+            "Serve the HTTP API at this https address, with api.crt and api.key from --out, and have the"
+            " relays check it."
+        ),
     ),
 ]
 SellersUrlOption = Annotated[
@@ -131,7 +134,7 @@ SellersUrlOption = Annotated[
         "--sellers-url",
         rich_help_panel=_WEB,
         metavar="URL",
-        help="The same for the seller page, with sellers.crt.",
+        help="Serve the seller page at this address, with sellers.crt and sellers.key.",
     ),
 ]
 ConsoleUrlOption = Annotated[

@@ -134,6 +134,8 @@ outages = Table(
 
 # What the relays' checks of the HTTP API have shown, in one row. A hold is released only if it came due
 # before `decided_until`, which is null while no relay checks. `outage_started_at` is set during an outage.
+# `passed_urls` has each address that has ever passed, and `new_url_problem` says why another one has not.
+# `is_switched_off` is set by a relay whose setting is empty.
 api_check = Table(
     "api_check",
     metadata,
@@ -142,6 +144,9 @@ api_check = Table(
     moment("decided_until", nullable=True),
     moment("outage_started_at", nullable=True),
     Column("problem", Text, nullable=True),
+    Column("passed_urls", ARRAY(Text), nullable=False, server_default=text("'{}'")),
+    Column("new_url_problem", Text, nullable=True),
+    Column("is_switched_off", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint("only_one", name="only_one"),
 )
 

@@ -6,14 +6,28 @@ until 12:00:00 and fail from then on. A hold that is due at 12:00:03 waits. If a
 the hold is released. Otherwise an outage from 12:00:00 is recorded at 12:00:10, and grows until one succeeds.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from enum import StrEnum
 from typing import Final
 
 # How long no check may succeed before that is an outage. A restart of the API is shorter.
 _GRACE: Final = timedelta(seconds=10)
 # After this long without any check, the last one says nothing about the API.
 CHECK_EXPIRY: Final = timedelta(seconds=30)
+
+
+class CheckStatus(StrEnum):
+    """Whether releases wait for the relays' checks, or why they do not."""
+
+    ON = "on"
+    # The relays' address has not passed yet.
+    NEVER_PASSED = "never_passed"
+    # The setting is empty.
+    SWITCHED_OFF = "switched_off"
+    # No relay has the setting, which is a fault only where `api` runs.
+    UNSET = "unset"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +66,18 @@ class ApiVerdict:
 
     state: ApiState
     outages: tuple[ApiOutage, ...] = ()
+
+
+def may_delay_releases(url: str, passed_urls: Collection[str], last: ApiState | None) -> bool:
+    """Whether a failed check of this address counts. A mistyped one must not stop every release."""
+    if url in passed_urls:
+        return True
+    if last is None:
+        return False
+    # Release 0.12 remembers no address, so a check that is on without one is that release's.
+    is_inherited = not passed_urls
+    # Changing the address is no sign that a failing API is back.
+    return is_inherited or last.problem is not None
 
 
 def evaluate_check(last: ApiState | None, check: ApiCheck, *, lost_until: datetime | None) -> ApiVerdict:

@@ -14,7 +14,9 @@ from workers.escrow.interruptions.api_decisions import (
     ApiCheck,
     ApiState,
     ApiVerdict,
+    CheckStatus,
     evaluate_check,
+    may_delay_releases,
 )
 from workers.escrow.interruptions.store import record_outage
 
@@ -23,22 +25,56 @@ _IS_ON: Final = api_check.c.decided_until.is_not(None)
 _LOST_UNTIL: Final = """
     SELECT max(forgotten_until) FROM forgotten WHERE state <> 'ended' AND forgotten_until <= clock_timestamp()
 """
+CHECK_STATUS_SQL: Final = f"""
+    SELECT CASE WHEN decided_until IS NOT NULL THEN '{CheckStatus.ON}'
+                WHEN new_url_problem IS NOT NULL THEN '{CheckStatus.NEVER_PASSED}'
+                WHEN is_switched_off THEN '{CheckStatus.SWITCHED_OFF}'
+                ELSE '{CheckStatus.UNSET}' END AS status,
+           new_url_problem
+    FROM (SELECT) AS always LEFT JOIN api_check ON true
+"""
 
 
-def record_check(connection: Connection, *, started_at: datetime, problem: str | None) -> ApiVerdict:
-    """Record a check that has just ended, and the outage that it shows."""
+def record_check(
+    connection: Connection, *, url: str, started_at: datetime, problem: str | None
+) -> ApiVerdict | None:
+    """Record a check that has just ended, and the outage that it shows; None if it does not count."""
     connection.execute(insert(api_check).values(checked_at=started_at).on_conflict_do_nothing())
-    connection.execute(select(api_check.c.only_one).with_for_update())
+    passed_urls = connection.execute(select(api_check.c.passed_urls).with_for_update()).scalar_one()
+    last = find_api_state(connection)
+    if problem is not None and not may_delay_releases(url, passed_urls, last):
+        connection.execute(update(api_check).values(new_url_problem=problem, is_switched_off=False))
+        return None
+    if problem is None and url not in passed_urls:
+        connection.execute(update(api_check).values(passed_urls=[*passed_urls, url]))
     now = read_now(connection)
     verdict = evaluate_check(
-        find_api_state(connection),
-        ApiCheck(min(started_at, now), now, problem),
-        lost_until=connection.scalar(text(_LOST_UNTIL)),
+        last, ApiCheck(min(started_at, now), now, problem), lost_until=connection.scalar(text(_LOST_UNTIL))
     )
     for outage in verdict.outages:
         record_outage(connection, outage.started_at, outage.ended_at)
-    connection.execute(update(api_check).values(asdict(verdict.state)))
+    connection.execute(
+        update(api_check).values(**asdict(verdict.state), new_url_problem=None, is_switched_off=False)
+    )
     return verdict
+
+
+def record_missing_url(connection: Connection, *, is_switched_off: bool) -> None:
+    """Record that a relay has no address to check. It writes only a change."""
+    c = api_check.c
+    if is_switched_off:
+        connection.execute(insert(api_check).values(checked_at=func.now()).on_conflict_do_nothing())
+    connection.execute(
+        update(api_check)
+        .where(c.new_url_problem.is_not(None) | (c.is_switched_off != is_switched_off))
+        .values(new_url_problem=None, is_switched_off=is_switched_off)
+    )
+
+
+def read_check_status(connection: Connection) -> tuple[CheckStatus, str | None]:
+    """Return the status of the checks, and the problem of an address that has never passed."""
+    status, problem = connection.execute(text(CHECK_STATUS_SQL)).one()
+    return CheckStatus(status), problem
 
 
 def find_api_state(connection: Connection) -> ApiState | None:

@@ -18,6 +18,7 @@ from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATOR
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from infra.postgres.references import comparable_sql
 from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
+from workers.escrow.interruptions.api_store import CHECK_STATUS_SQL
 from workers.escrow.interruptions.store import OUTAGE_DELAY_SQL, due_at_sql
 from workers.ordering.handlers import AWAITED_QUEUES
 from workers.query.monitoring import backups
@@ -115,6 +116,13 @@ GAUGES = (
         " current wait, or 0. Normal: 0.",
         (),
         f"SELECT coalesce(max(seconds), 0) FROM ({OUTAGE_DELAY_SQL}) AS delay",
+    ),
+    Gauge(
+        "holdfast_api_check",
+        "1 for the status of the relays' check of the API. Label status: on, never_passed, switched_off,"
+        " unset. Normal: on, where the API runs.",
+        ("status",),
+        f"SELECT status, 1 FROM ({CHECK_STATUS_SQL}) AS checks",
     ),
     Gauge(
         "holdfast_release_pause_seconds",

@@ -94,6 +94,9 @@ class Machine:
         for name, port in {"console": 0, "sellers": self.sellers_port}.items():
             with (self.folder / "etc" / f"{name}.env").open("a") as file:
                 file.write(f"HOLDFAST_{name.upper()}_PORT={port}\n")
+        # The page takes the API's certificate for one that the system trusts.
+        with (self.folder / "etc" / "relay.env").open("a") as file:
+            file.write(f"SSL_CERT_FILE={self.servers.ca.file}\n")
         log = self.folder / "run.log"
         with log.open("w") as output:
             workers = self.start(f"exec {command}", stdout=output, stderr=output)

@@ -99,6 +99,7 @@ def test_install_page_leads_to_an_order_and_a_paid_withdrawal(
         report = run_as("ada", "holdfast doctor")
         assert not_checked(report) == {"bank", "broker", "encryption"}
         assert "holdfast_audit_login" not in json.dumps(report)
+        assert "relays check the API" in json.dumps(report)
         check_as_an_operator(machine)
         key = outsider.Ed25519Key()
         out = tmp_path / "bolt.json"

@@ -251,3 +251,8 @@ def test_up_again_keeps_users_passwords_and_processes(installation: Installation
     installation.up()
     assert {path: path.read_text() for path in installation.folder.glob("secrets/*")} == before
     assert _variables(installation, "payment") == payment
+
+
+def test_relay_checks_the_api(installation):
+    assert _variables(installation, "relay")["HOLDFAST_API_CHECK_URL"] == installation.api_url
+    assert "relays check the API" in installation.run_command("doctor")

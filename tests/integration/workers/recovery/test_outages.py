@@ -132,10 +132,12 @@ def test_failed_api_check_is_not_recorded_until_restored_database_has_a_checkpoi
     first = copies.names[0]
     with copies.engine(first) as engine:
         copies.relay(engine).compare_and_mark()
+        ApiWatch(engine, SimpleNamespace(check_url="api", find_problem=lambda: None)).check()
+        before = poll(engine, find_api_state)
     with copies.engine(copies.copy(first)) as engine:
-        watch = ApiWatch(engine, SimpleNamespace(find_problem=lambda: "status 503"))
+        watch = ApiWatch(engine, SimpleNamespace(check_url="api", find_problem=lambda: "status 503"))
         watch.check()
-        assert poll(engine, find_api_state) is None
+        assert poll(engine, find_api_state) == before
         copies.relay(engine).compare_and_mark()
         watch.check()
         assert poll(engine, find_api_state).problem == "status 503"

@@ -61,7 +61,7 @@ def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
         ({}, "--console-url https://a.invalid/console", "--console-url must have the form https://"),
         ({}, "--api-url https://a.invalid --proxies 0.0.0.0/0", "--proxies: must name the proxy's"),
         ({}, "--proxies 10.0.0.7", "--proxies needs"),
-        ({}, "--for compose --api-url https://a.invalid", "give only --sellers-url"),
+        ({}, "--for compose --console-url https://a.invalid", "give only --api-url and --sellers-url"),
         ({}, "--bank-profile text", "the bank's profile"),
     ],
 )

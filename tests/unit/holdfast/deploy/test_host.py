@@ -16,6 +16,7 @@ from holdfast.deploy.manifests import render_files
 from holdfast.deploy.processes import JOBS
 from holdfast.deploy.public_addresses import add_public_addresses
 from holdfast.deploy.secret_files import SecretFiles
+from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_variables
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 from tests.unit.holdfast.deploy.deployment_files import (
@@ -31,6 +32,7 @@ from tests.unit.holdfast.deploy.deployment_files import (
 
 CHECKOUT = Path(__file__).parents[4]
 GERMAN = (CHECKOUT / "examples" / "banks" / "german.toml").read_text()
+CHECK_VARIABLE = "HOLDFAST_API_CHECK_URL"
 
 
 def unit_for(folder, name):
@@ -87,6 +89,36 @@ def test_behind_a_proxy_no_certificate_is_needed(tmp_path, proxy, is_public):
     add_public_addresses(files, {"api": "https://escrow.example.com"}, proxy, is_host=True)
     assert files.added["api"].pop("HOLDFAST_API_PROXIES") == proxy
     assert list(files.added["api"]) == (["HOLDFAST_API_ADDRESS"] if is_public else [])
+
+
+@pytest.mark.parametrize(("is_host", "proxies"), [(True, "127.0.0.1"), (False, None)])
+def test_api_url_becomes_the_relays_check(tmp_path, is_host, proxies):
+    files = SecretFiles(tmp_path)
+    add_public_addresses(files, {"api": "https://escrow.shop.test/"}, proxies, is_host=is_host)
+    files.write("relay")
+    assert read_variables("relay", tmp_path) == {CHECK_VARIABLE: "https://escrow.shop.test"}
+    assert "secrets/relay.env" in compose()["services"]["relay"]["env_file"]
+
+
+@pytest.mark.parametrize("file", ["settings", "relay"])
+@pytest.mark.parametrize("value", ["", "https://escrow.shop.test/?address=127.0.0.1"])
+def test_api_url_keeps_a_check_that_is_set_or_switched_off(tmp_path, file, value):
+    (tmp_path / f"{file}.env").write_text(f"{CHECK_VARIABLE}='{value}'\n")
+    files = SecretFiles(tmp_path)
+    add_public_addresses(files, {"api": "https://escrow.shop.test"}, None, is_host=False)
+    assert files.added == {}
+
+
+@pytest.mark.parametrize("value", ["", "https://escrow.shop.test"])
+def test_kubernetes_passes_the_check_to_the_relays_even_if_it_is_switched_off(tmp_path, value):
+    (tmp_path / "relay.env").write_text(f"{CHECK_VARIABLE}='{value}'\n")
+    SecretFiles(tmp_path).write_kubernetes_secrets([PROCESSES["relay"]], namespace="holdfast", more={})
+    secret = yaml.safe_load((tmp_path / "secrets.yaml").read_text())
+    [container] = pod_of(workloads()["relay"])["containers"]
+    [variable] = [variable for variable in container["env"] if variable["name"] == CHECK_VARIABLE]
+    reference = variable["valueFrom"]["secretKeyRef"]
+    assert reference["name"] == secret["metadata"]["name"]
+    assert secret["stringData"][reference["key"]] == value
 
 
 def test_the_connector_may_write_its_folders_and_rename_between_them(tmp_path):

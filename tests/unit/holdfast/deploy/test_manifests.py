@@ -217,6 +217,14 @@ def test_only_payout_and_approvals_pods_may_reach_the_bank_connector() -> None:
     assert outgoing == incoming == {"payout", "approvals"}
 
 
+def test_only_relay_pods_may_reach_the_api() -> None:
+    pods = workloads()
+    api = pods.pop("api")
+    outgoing = {name for name, pod in pods.items() if allows("egress", "to", pod, api, 8470)}
+    incoming = {name for name, pod in pods.items() if allows("ingress", "from", api, pod, 8470)}
+    assert outgoing == incoming == {"relay"}
+
+
 def test_guide_applies_the_secrets_before_it_starts_the_migration():
     """A pod does not wait for optional ConfigMaps, such as those of the CA and the schema's name."""
     namespace, secrets, migration, *_ = commands_under("Deploy with Kubernetes")

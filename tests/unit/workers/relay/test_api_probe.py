@@ -8,13 +8,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from holdfast.gateway.routes import KEYS_PATH
+from holdfast.gateway.routes import KEYS_PATH, READY_PARAMETER
 from infra.settings import SettingsError, parse_settings
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 from workers.relay.api_check import ApiProbe
 
 # A reserved name, which only the parameter `address` leads to the test's server.
 HOST = "escrow.shop.test"
+CHECKED_PATH = f"{KEYS_PATH}?{READY_PARAMETER}=true"
 KEYS = b'{"keys":[]}'
 
 
@@ -83,13 +84,16 @@ def closed_port():
 def test_probe_connects_to_the_given_address_with_the_public_host_name(serve):
     proxy = serve(answering())
     assert ApiProbe(proxy.url).find_problem() is None
-    assert proxy.requests == [(proxy.host, KEYS_PATH)]
+    assert proxy.requests == [(proxy.host, CHECKED_PATH)]
 
 
-def test_the_probe_keeps_a_path_prefix(serve):
+@pytest.mark.parametrize(
+    ("path", "prefix"), [("/escrow/", "/escrow"), ("/v1", ""), ("/v1/", ""), ("/escrow/v1", "/escrow")]
+)
+def test_the_probe_keeps_a_path_prefix_and_does_not_repeat_the_version(serve, path, prefix):
     proxy = serve(answering())
-    assert ApiProbe(proxy.url.replace("/?", "/escrow/?")).find_problem() is None
-    assert proxy.requests == [(proxy.host, f"/escrow{KEYS_PATH}")]
+    assert ApiProbe(proxy.url.replace("/?", f"{path}?")).find_problem() is None
+    assert proxy.requests == [(proxy.host, prefix + CHECKED_PATH)]
 
 
 def test_the_probe_ignores_proxy_variables(serve, monkeypatch, closed_port):

@@ -48,6 +48,17 @@ groups:
           summary: 'Outages delay releases by {{ $value | humanizeDuration }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#outages-delay-releases'
 
+      # Only the process `api` exports the counter of requests.
+      - alert: HoldfastApiUnchecked
+        expr: |-
+          max(holdfast_api_check{status="never_passed", installation=""})
+          or (max(holdfast_api_check{status="unset", installation=""}) and count(holdfast_api_requests_total{installation=""}))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'No check of the API has passed, so holds would be released while it is down'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-api-is-not-checked'
+
       # A forgotten pause keeps sellers' money, and the wait after it grows as well.
       - alert: HoldfastReleasesPaused
         expr: max(holdfast_release_pause_seconds{installation=""}) > 4 * 3600

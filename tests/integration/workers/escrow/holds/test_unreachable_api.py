@@ -11,6 +11,9 @@ from workers.relay.api_check import ApiWatch, end_check_if_abandoned
 pytestmark = pytest.mark.usefixtures("clock")
 
 _MONTHS = count()
+# Nothing connects to these: the story answers in place of the API.
+ADDRESS = "http://127.0.0.1:1"
+OTHER_ADDRESS = "http://127.0.0.1:2"
 
 
 class Story:
@@ -31,8 +34,9 @@ class Story:
     def find_problem(self):
         return self.problem
 
-    def check(self, *seconds, problem=None):
+    def check(self, *seconds, problem=None, url=ADDRESS):
         self.problem = problem
+        self.check_url = url
         for second in seconds:
             self.go_to(second)
             ApiWatch(self.harness.engine, self).check()
@@ -108,11 +112,57 @@ def test_api_check_dated_in_the_future_does_not_allow_a_release(story):
 def test_releases_resume_once_no_relay_checks_the_api(story):
     story.check(-1)
     story.go_to(20)
-    end_check_if_abandoned(story.harness.engine)
+    end_check_if_abandoned(story.harness.engine, is_switched_off=True)
     assert story.state_at(20) == "held"
     story.go_to(30)
-    end_check_if_abandoned(story.harness.engine)
+    end_check_if_abandoned(story.harness.engine, is_switched_off=True)
     assert story.state_at(30) == "released"
+
+
+def test_address_that_has_never_passed_delays_no_release(story):
+    story.check(-20, -5, 1, problem="status 404")
+    assert story.state_at(1) == "released"
+
+
+def test_address_delays_releases_from_its_first_pass(story):
+    story.check(-40, -25, problem="status 502")
+    story.check(-20)
+    story.check(-19, 1, problem="status 502")
+    assert story.state_at(1) == "held"
+
+
+def test_passed_address_is_remembered_while_the_check_is_off(story):
+    story.check(-3_600)
+    story.go_to(-1_800)
+    end_check_if_abandoned(story.harness.engine, is_switched_off=True)
+    story.check(-5, 1, problem="status 502")
+    assert story.state_at(1) == "held"
+    disputed(story.harness, story.shop, story.order)
+    assert story.state_at(1_000) == "frozen"
+
+
+def test_mistyped_new_address_stops_no_release(story):
+    story.check(-5)
+    story.check(-4, 10, 26, problem="status 404", url=OTHER_ADDRESS)
+    assert story.state_at(26) == "released"
+
+
+def test_new_address_does_not_end_an_outage_before_it_passes(story):
+    story.check(-20)
+    story.check(-19, -5, problem="status 502")
+    for second in range(0, 200, 20):
+        story.check(second, problem="status 502", url=OTHER_ADDRESS)
+        assert story.state_at(second) == "held"
+
+
+def test_check_of_release_0_12_stays_in_force_if_the_api_is_down_after_the_upgrade(story):
+    story.harness.execute(
+        "INSERT INTO api_check (checked_at, decided_until) VALUES (:at, :at)",
+        at=story.due_at - timedelta(seconds=5),
+    )
+    for second in range(0, 100, 20):
+        story.check(second, problem="status 502")
+        assert story.state_at(second) == "held"
 
 
 def test_hold_due_in_a_period_lost_in_a_restore_is_released_without_an_api_check(story):

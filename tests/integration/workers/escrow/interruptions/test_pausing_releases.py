@@ -55,9 +55,9 @@ def test_status_and_doctor_show_the_total_delay_from_repeated_relay_restarts(cli
 
 def test_doctor_names_the_check_url_setting_while_relays_cannot_reach_api(cli, harness):
     with harness.engine.begin() as connection:
-        record_check(
-            connection, started_at=read_now(connection) - timedelta(seconds=10), problem="status 502"
-        )
+        started_at = read_now(connection) - timedelta(seconds=10)
+        record_check(connection, url="api", started_at=started_at, problem=None)
+        record_check(connection, url="api", started_at=started_at, problem="status 502")
     try:
         [line] = [line for line in cli("doctor").out.splitlines() if " releases  " in line]
         assert line.startswith("warning")

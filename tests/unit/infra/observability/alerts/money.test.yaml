@@ -115,6 +115,75 @@ tests:
         alertname: HoldfastReleasesDelayed
         exp_alerts: []
 
+  - name: HoldfastApiUnchecked fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_check{job="holdfast-exporter", status="unset"}'
+        values: '1x11'
+      - series: 'holdfast_api_requests_total{job="holdfast-api", route="/v1/keys", status="200"}'
+        values: '0x11'
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: HoldfastApiUnchecked
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'No check of the API has passed, so holds would be released while it is down'
+              runbook_url: 'https://docs.example.com/runbook.html#the-api-is-not-checked'
+
+  - name: HoldfastApiUnchecked fires for an address that has never passed
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_check{job="holdfast-exporter", status="never_passed"}'
+        values: '1x11'
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: HoldfastApiUnchecked
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'No check of the API has passed, so holds would be released while it is down'
+              runbook_url: 'https://docs.example.com/runbook.html#the-api-is-not-checked'
+
+  - name: HoldfastApiUnchecked stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_check{job="holdfast-exporter", status="on"}'
+        values: '1x11'
+      - series: 'holdfast_api_requests_total{job="holdfast-api", route="/v1/keys", status="200"}'
+        values: '0x11'
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: HoldfastApiUnchecked
+        exp_alerts: []
+
+  - name: HoldfastApiUnchecked stays quiet if it is switched off
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_check{job="holdfast-exporter", status="switched_off"}'
+        values: '1x11'
+      - series: 'holdfast_api_requests_total{job="holdfast-api", route="/v1/keys", status="200"}'
+        values: '0x11'
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: HoldfastApiUnchecked
+        exp_alerts: []
+
+  - name: HoldfastApiUnchecked stays quiet without an API
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_api_check{job="holdfast-exporter", status="unset"}'
+        values: '1x11'
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: HoldfastApiUnchecked
+        exp_alerts: []
+
   - name: HoldfastReleasesPaused fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
