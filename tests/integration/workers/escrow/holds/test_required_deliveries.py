@@ -35,6 +35,7 @@ from tests.workflow_support.events import order_delivered, order_postponed, refu
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.commands import ResolveDispute
+from workers.escrow.disputes.delivery_commands import RecordDeliveries
 from workers.query.monitoring.overview import read_due
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.records.status import find_order_statuses
@@ -64,10 +65,14 @@ def scan(harness, shop):
     return [event for event in new if event.type == "delivery.overdue" and event.shop == shop]
 
 
-def todo(harness, shop):
+def todo_cases(harness, shop):
     with harness.engine.connect() as connection:
         cases = find_cases(connection, TaskKind.DELIVERIES, Overdue(0, 0), None)
-    return [(case["id"], case["amount"]) for case in cases.items if case["shop"] == shop]
+    return [case for case in cases.items if case["shop"] == shop]
+
+
+def todo(harness, shop):
+    return [(case["id"], case["amount"]) for case in todo_cases(harness, shop)]
 
 
 def status_of(harness, shop, order):
@@ -116,6 +121,17 @@ def test_shop_and_operators_are_told_once_at_the_deadline(harness, clock, shop):
 
     deliver(harness, shop, order)
     assert todo(harness, shop) == []
+
+
+def test_recording_one_todo_item_pays_no_other_seller_of_the_cart(harness, clock, shop):
+    held_order(harness, shop, splits={SELLER: 6_000, "s-2": 4_000})
+    passes(harness, clock, 30 * DAY)
+    scan(harness, shop)
+    [target] = (case["target"] for case in todo_cases(harness, shop) if case["amount"] == 6_000)
+    execute(harness, RecordDeliveries(**target | {"order": (target["order"],)}, why="carrier confirms"))
+    harness.run()
+    assert_released_after_a_period(harness, clock, shop, 6_000)
+    assert available(harness, shop, "s-2") == 0
 
 
 def test_partial_refund_does_not_end_the_wait(harness, clock, shop):
