@@ -306,6 +306,13 @@ def match_cases(cases: Sequence[Case], deductions: Deductions) -> LineMatch:
     )
 
 
+def divide_taken(case: Case, taken_minor: int) -> dict[SellerId, int]:
+    """Divide the lines that a case has taken among its sellers, up to their shares."""
+    shares = dict(case.shares)
+    named_minor = min(taken_minor, sum(shares.values()))
+    return dict(zip(shares, share_out(named_minor, list(shares.values())), strict=True))
+
+
 def attribute_loss(
     cases: Sequence[Case], rooms_minor: Mapping[SellerId, int], deductions: Deductions
 ) -> Counter[SellerId]:
@@ -320,11 +327,9 @@ def attribute_loss(
     borne = Counter[SellerId]()
     disputed_ids = set[SellerId]()
     for case in cases:
-        shares = dict(case.shares)
-        taken_minor = min(match.taken_minor[case.case_id], sum(shares.values()))
-        borne.update(dict(zip(shares, share_out(taken_minor, list(shares.values())), strict=True)))
+        borne.update(divide_taken(case, match.taken_minor[case.case_id]))
         if case.stands and not case.is_refund:
-            disputed_ids.update(shares)
+            disputed_ids.update(dict(case.shares))
     unused = {
         seller_id: max(0, rooms_minor[seller_id] - borne[seller_id]) for seller_id in sorted(disputed_ids)
     }

@@ -161,7 +161,7 @@ def _decide_position(totals: Totals, limits: Sequence[_Limits]) -> Position:
     settled_minor = min(totals.declared_minor, returned_minor)
     loss_minor = returned_minor - settled_minor
     if totals.shares:
-        assigned = zip(totals.shares, _fill_in_turn(loss_minor, limits), strict=True)
+        assigned = zip(totals.shares, fill_in_turn(loss_minor, limits), strict=True)
         loss_minor -= sum(max(0, part_minor - share.room_minor) for share, part_minor in assigned)
     undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
     credited_minor = totals.amount_minor - min(loss_minor, undeclared_minor)
@@ -194,7 +194,7 @@ def _divide_chargeback(
     chargeback_minor = totals.amount_minor - position.credited_minor
     loss_minor = chargeback_minor + position.excess_minor
     shares = totals.shares
-    assigned = _fill_in_turn(loss_minor, limits)
+    assigned = fill_in_turn(loss_minor, limits)
 
     # Each seller bears what is assigned to them, as far as their room reaches.
     bearable = [
@@ -238,7 +238,7 @@ def divide_awaited(
     others_minor = sum(share.disputed_minor for share in totals.shares if share.seller_id not in seller_ids)
     spare_minor = _find_spare_chargebacks(totals, max(0, unexplained_minor - awaited_minor))
     winning = [share for share in totals.shares if share.seller_id in seller_ids]
-    parts = _fill_in_turn(
+    parts = fill_in_turn(
         max(0, spare_minor - others_minor),
         [_dispute_limits(share, share.awaited_minor(totals.reversed_minor)) for share in winning],
     )
@@ -323,7 +323,7 @@ def _dispute_limits(share: Share, won_or_reported_minor: int) -> tuple[int, int]
     return within_room_minor, share.disputed_minor - within_room_minor
 
 
-def _fill_in_turn(amount_minor: int, limits_minor: Sequence[Sequence[int]]) -> list[int]:
+def fill_in_turn(amount_minor: int, limits_minor: Sequence[Sequence[int]]) -> list[int]:
     """Divide an amount over everyone's first limit, the rest over their second, and so on."""
     parts = [0] * len(limits_minor)
     for turn in zip(*limits_minor, strict=True):

@@ -6,6 +6,7 @@ from msgspec import structs
 
 from ledger.card_cases import Case, CaseKind, CaseOutcome, deduct_assignments
 from ledger.card_outlook import Outlook
+from ledger.card_refunds import SellerLoss, divide_refunds
 from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
 from workers.escrow.notices.decisions import find_freezing
 from workers.payment.settlements.order_decisions import add_lines
@@ -24,7 +25,10 @@ class Cart:
         self._reimbursed = 0
         self._assigned_to_sellers = Counter()
         self._assigned_to_cases = Counter()
+        self._assignments = {}
         self._won = {}
+        self._disputed = Counter()
+        self._by_kind = dict.fromkeys(SPLITS, (0, 0))
 
     def request_refund(self, **amounts):
         self._requested.update(amounts)
@@ -40,6 +44,10 @@ class Cart:
     def assign(self, loss_id, **shares):
         self._assigned_to_sellers.update(shares)
         self._assigned_to_cases[loss_id] = sum(shares.values())
+        self._assignments[loss_id] = shares
+
+    def open_own_dispute(self, seller_id):
+        self._disputed[seller_id] = SPLITS[seller_id]
 
     def win_own_dispute(self, seller_id, charged_back):
         """Win a `dispute.opened` whose chargeback awaits the order's first reversal."""
@@ -77,6 +85,15 @@ class Cart:
         assert owed - position.excess_minor == sum(gross for _, gross in self._lines)
         return keeps
 
+    def allocate(self):
+        """Book what each seller bears by now, and return it as a refund and a chargeback."""
+        rooms = self._rooms()
+        shares = {seller_id: rooms[seller_id] - kept for seller_id, kept in self.sellers_keep().items()}
+        losses = {id_: SellerLoss(share, *self._by_kind[id_]) for id_, share in shares.items()}
+        refunds = divide_refunds(self._booked_totals(), losses, self._assignments)
+        self._by_kind = {id_: (refunds[id_], share - refunds[id_]) for id_, share in shares.items()}
+        return self._by_kind
+
     def shop_bears(self):
         return decide_position(self._booked_totals()).excess_minor
 
@@ -103,6 +120,7 @@ class Cart:
                 room_minor=room,
                 standing_minor=self._assigned_to_sellers[seller_id],
                 withdrawn_minor=0,
+                disputed_minor=self._disputed[seller_id],
                 won=self._won.get(seller_id, ()),
                 split_minor=SPLITS[seller_id],
             )

@@ -15,13 +15,14 @@ from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
+from ledger.card_refunds import SellerLoss, divide_refunds
 from ledger.card_totals import divide_chargeback
 from ledger.ids import SellerId
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.clawbacks.part_store import AdjustableHold, PartialChargebackOrder, find_last_reasons
 from workers.escrow.clawbacks.sharing import Allocation, clawback_of, put_back, take_from_hold
-from workers.escrow.clawbacks.store import ActiveClawback, find_chargeback_clawbacks
+from workers.escrow.clawbacks.store import ActiveClawback, Clawback, find_chargeback_clawbacks
 from workers.escrow.holds.resume import resume_orders, set_timer
 from workers.escrow.holds.store import find_release_times
 from workers.payment.orders.store import mark_card_chargebacks_allocated
@@ -33,6 +34,13 @@ class SellerAndFee(NamedTuple):
 
     seller_minor: int
     fee_minor: int
+
+
+class _ByKind(NamedTuple):
+    """An amount that a hold bears, divided as sellers' totals count it."""
+
+    refunded_minor: int
+    charged_back_minor: int
 
 
 class Losses:
@@ -64,6 +72,14 @@ class Losses:
 
     def borne_minor(self, hold: AdjustableHold) -> int:
         return hold.taken_back_minor + sum(clawback.total_minor for clawback in self.clawbacks[hold.hold_id])
+
+    def _borne_by_kind(self, hold: AdjustableHold) -> _ByKind:
+        clawbacks = self.clawbacks[hold.hold_id]
+        refunded_minor = sum(clawback.total_minor for clawback in clawbacks if clawback.is_provider_refund)
+        for part in self.allocation.standing:
+            if part.hold_id == hold.hold_id and part.is_provider_refund:
+                refunded_minor += part.amount_minor
+        return _ByKind(refunded_minor, self.borne_minor(hold) - refunded_minor)
 
     def room_minor(self, hold: AdjustableHold) -> int:
         """Return how much a hold would have left without the chargeback."""
@@ -144,35 +160,62 @@ class Losses:
         """Bring each hold to its share of its paid order's chargeback. An order without holds waits."""
         work = self._work
         work.book_postings()
-        shares: dict[UUID, int] = {}
+        counts_refunds = Gate.RELEASE_0_8.is_open(work.connection)
+        shares: dict[UUID, _ByKind] = {}
         for order in orders:
-            shares |= self.divide(order)
-        self.lift(
-            {id_ for id_, share in shares.items() if share < self.borne_minor(self.allocation.holds[id_])}
-        )
-        refunded = {order.payment_id for order in orders if order.has_only_refunds}
-        self._take(shares, refunded if refunded and Gate.RELEASE_0_8.is_open(work.connection) else ())
+            shares |= self._divide_by_kind(order, counts_refunds=counts_refunds)
+        # A booking never changes its kind, so that closed periods stay. It is reversed and made anew.
+        self.lift({hold_id for hold_id, share in shares.items() if min(self._lacking(hold_id, share)) < 0})
+        self._take(shares)
         held = [order for order in orders if self.allocation.holds_of[order.payment_id]]
         mark_card_chargebacks_allocated(
             work.connection, {order.payment_id: order.chargeback_minor for order in held}
         )
         resume_orders(work, [order.payment_id for order in held])
 
-    def _take(self, shares: Mapping[UUID, int], refunded: Collection[UUID]) -> None:
-        """Take what holds lack of their shares. For the payments `refunded`, that counts as a refund."""
+    def _divide_by_kind(self, order: CardOrder, *, counts_refunds: bool) -> dict[UUID, _ByKind]:
+        """Return each hold's share of a paid order's chargeback, as a refund and the rest."""
+        shares = self.divide(order)
+        holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
+        losses = {
+            seller_id: SellerLoss(shares[hold.hold_id], *self._borne_by_kind(hold))
+            for seller_id, hold in holds.items()
+        }
+        refunds = divide_refunds(order.totals, losses, order.assignments) if counts_refunds else {}
+        by_kind = {}
+        for seller_id, hold in holds.items():
+            refunded_minor = refunds.get(seller_id, 0)
+            by_kind[hold.hold_id] = _ByKind(refunded_minor, shares[hold.hold_id] - refunded_minor)
+        return by_kind
+
+    def _lacking(self, hold_id: UUID, share: _ByKind) -> _ByKind:
+        """Return what a hold lacks of its share; negative if it bears too much of a kind."""
+        borne = self._borne_by_kind(self.allocation.holds[hold_id])
+        return _ByKind(
+            refunded_minor=share.refunded_minor - borne.refunded_minor,
+            charged_back_minor=share.charged_back_minor - borne.charged_back_minor,
+        )
+
+    def _take(self, shares: Mapping[UUID, _ByKind]) -> None:
+        """Take what holds lack of their shares."""
         work = self._work
         allocation = self.allocation
         reasons = find_last_reasons(work.connection, self._payment_ids)
-        clawbacks = []
+        clawbacks: list[Clawback] = []
         for hold_id, share in shares.items():
             hold = allocation.holds[hold_id]
-            is_refund = hold.payment_id in refunded
-            lacking_minor = share - self.borne_minor(hold)
-            if lacking_minor and hold.is_open:
-                take_from_hold(allocation, hold, lacking_minor, is_provider_refund=is_refund)
-            elif lacking_minor:
-                reason = "the provider refunded the buyer" if is_refund else reasons[hold.payment_id]
-                clawbacks.append(clawback_of(hold, lacking_minor, reason, is_provider_refund=is_refund))
+            lacking = self._lacking(hold_id, share)
+            for lacking_minor, is_refund in (
+                (lacking.refunded_minor, True),
+                (lacking.charged_back_minor, False),
+            ):
+                if lacking_minor and hold.is_open:
+                    take_from_hold(allocation, hold, lacking_minor, is_provider_refund=is_refund)
+                elif lacking_minor:
+                    reason = "the provider refunded the buyer" if is_refund else reasons[hold.payment_id]
+                    clawback = clawback_of(hold, lacking_minor, reason, is_provider_refund=is_refund)
+                    hold.count_clawback(lacking_minor, clawback.fee_minor)
+                    clawbacks.append(clawback)
         self.clawbacks_made += make_clawbacks(work, clawbacks)
         self.fee_gain_minor -= sum(clawback.fee_minor for clawback in clawbacks)
         allocation.save()

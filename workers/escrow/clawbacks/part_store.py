@@ -63,6 +63,11 @@ class AdjustableHold:
     def left_minor(self) -> int:
         return self.amount_minor - self.refunded_minor
 
+    def count_clawback(self, total_minor: int, fee_minor: int) -> None:
+        """Allow for a clawback that is about to be booked, so that the next one gets its own id and fee."""
+        self.clawbacks += 1
+        self.share = self.share.plus(-total_minor, -fee_minor)
+
     def release_late(self, amount_minor: int) -> int:
         """Add a deduction that is restored after the release to the released hold; return the fee in it."""
         unnamed_minor = self.share.commission.on(self.left_minor + amount_minor) - self.fee_minor

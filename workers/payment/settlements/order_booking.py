@@ -403,7 +403,12 @@ def _is_loss_moved(before: Totals, after: Totals) -> bool:
     Return whether new lines may move a loss to other sellers, even if they cancel out.
 
     A won dispute's reversal does, and so does a line of another kind, since cases take from their own kind.
+    Beside a chargeback, any line may also change how much of the loss counts as a refund.
     """
+    if (before.charged_back_minor or after.charged_back_minor) and (
+        after.deducted_minor != before.deducted_minor or after.charged_back_minor != before.charged_back_minor
+    ):
+        return True
     if after.cases and find_deductions(after) != find_deductions(before):
         return True
     return bool(after.shares) and after.reversed_minor != before.reversed_minor

@@ -57,7 +57,11 @@ class CardOrder(Struct, frozen=True, gc=False):
     requested_shares: tuple[Share, ...] = ()
     requested_cases: tuple[Case, ...] = ()
     # What is assigned under each case's id, and not withdrawn. The cases of `totals` are booked without it.
-    assigned_minor: Mapping[str, int] = {}
+    assignments: Mapping[str, Mapping[SellerId, int]] = {}
+
+    @property
+    def assigned_minor(self) -> dict[str, int]:
+        return {case_id: sum(shares.values()) for case_id, shares in self.assignments.items()}
 
     @property
     def requested_totals(self) -> Totals:
@@ -79,19 +83,6 @@ class CardOrder(Struct, frozen=True, gc=False):
     @property
     def chargeback_minor(self) -> int:
         return _chargeback_minor(self.totals, self.position) if self.is_paid else 0
-
-    @property
-    def has_only_refunds(self) -> bool:
-        """
-        Whether its lines have a refund and no chargeback, each less its reversals.
-
-        What sellers bear of it is then a refund. With a refund of 30.00 and a chargeback of 40.00 it is not,
-        since the totals cannot tell whose share is which. It is again once that chargeback is reversed.
-        """
-        sums: dict[str, int] = defaultdict(int)
-        for _, kind, gross_minor in self.applied:
-            sums[_REVERSES.get(LineKind(kind), kind)] -= gross_minor
-        return sums[_K.REFUND] > 0 and not sums[_K.CHARGEBACK]
 
     def with_refund(self, parts_minor: Mapping[SellerId, int]) -> "CardOrder":
         """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""

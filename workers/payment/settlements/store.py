@@ -635,10 +635,10 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
     position = Position(
         credited_minor=row.credited, settled_minor=settled_minor, rest_minor=row.card_rest_minor or 0
     )
-    assigned_minor: dict[str, int] = {}
+    assignments: dict[str, dict[SellerId, int]] = {}
     for _, case, assigned in row.cases or ():
         if assigned:
-            assigned_minor[case["case_id"]] = sum(share["amount"] for share in assigned)
+            assignments[case["case_id"]] = {share["seller_id"]: share["amount"] for share in assigned}
     return CardOrder(
         payment_id=row.payment_id,
         shop_id=row.shop_id,
@@ -656,7 +656,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         applied=applied,
         requested_shares=requested,
         requested_cases=tuple(convert(case, Case) for _, case, _ in row.cases or ()),
-        assigned_minor=assigned_minor,
+        assignments=assignments,
     )
 
 

@@ -184,7 +184,9 @@ def test_order_details_show_provider_refunds_and_chargebacks(harness, is_release
     assert after("refund", -3_000) == (3_000, 0)
     assert after("chargeback", -4_000) == (3_000, 4_000)
     assert after("chargeback", -3_000) == (3_000, 7_000)
-    assert after("chargeback_reversal", 7_000) == (3_000, 0)
+    assert after("chargeback_reversal", 4_000) == (3_000, 3_000)
+    assert after("refund", -1_000) == (4_000, 3_000)
+    assert after("chargeback_reversal", 3_000) == (4_000, 0)
 
 
 def test_recalled_transfer_counts_as_a_chargeback_but_a_refund_does_not(harness, shop):

@@ -173,6 +173,7 @@ RETURNS = {
     "refund refund_reversal": (0, 0),
     "refund chargeback chargeback_reversal": (30_00, 0),
     "chargeback assign": (0, 40_00),
+    "chargeback refund": (30_00, 40_00),
 }
 LINES = {"refund": -30_00, "refund_reversal": 30_00, "chargeback": -40_00, "chargeback_reversal": 40_00}
 
@@ -238,7 +239,7 @@ def test_assigning_a_refund_to_one_seller_removes_it_from_the_other(cards):
     assert provider_refunds(cards, "a") == 30_00
 
 
-def test_earlier_refund_stays_a_refund_when_a_chargeback_follows(cards):
+def test_refunds_before_and_after_a_chargeback_count_as_refunds(cards):
     periods = Periods(cards)
     order = paid(cards)
     cards.release(order)
@@ -246,9 +247,58 @@ def test_earlier_refund_stays_a_refund_when_a_chargeback_follows(cards):
     assert periods.close() == SALE | {"refunds": 30_00, "fees": 7_00, "net": 63_00}
     cards.settle(line("chargeback", order, -40_00))
     cards.settle(line("refund", order, -10_00))
-    assert periods.close() == {"clawbacks": 50_00, "fees": -5_00, "net": -45_00}
+    assert periods.close() == {"refunds": 10_00, "clawbacks": 40_00, "fees": -5_00, "net": -45_00}
     cards.settle(line("chargeback_reversal", order, 40_00))
-    assert periods.close() == {"refunds": 10_00, "clawbacks": -50_00, "fees": 4_00, "net": 36_00}
+    assert periods.close() == {"clawbacks": -40_00, "fees": 4_00, "net": 36_00}
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_refund_and_chargeback_of_one_report_count_separately(cards, is_released):
+    periods = Periods(cards)
+    order = paid(cards)
+    if is_released:
+        cards.release(order)
+    cards.settle(line("chargeback", order, -30_00), line("refund", order, -10_00))
+    cards.release(order)
+    assert periods.close() == SALE | {"refunds": 10_00, "clawbacks": 30_00, "fees": 6_00, "net": 54_00}
+    assert provider_refunds(cards, "s-1") == 10_00
+
+
+def test_refund_that_replaces_a_chargeback_is_corrected_in_its_own_period(cards):
+    periods = Periods(cards)
+    order = paid(cards)
+    cards.release(order)
+    cards.settle(line("chargeback", order, -30_00))
+    assert periods.close() == SALE | {"clawbacks": 30_00, "fees": 7_00, "net": 63_00}
+    cards.settle(line("chargeback_reversal", order, 30_00), line("refund", order, -30_00))
+    assert periods.close() == {"refunds": 30_00, "clawbacks": -30_00}
+
+
+@pytest.mark.parametrize("naming", ["shares", "assignment"])
+def test_each_seller_of_a_cart_has_their_own_refund_or_chargeback_in_any_order(cards, naming):
+    def name(order, case_id, state, shares):
+        cards.notify(order, case_id, state, sum(shares.values()), shares=naming == "shares" and shares)
+        if naming == "assignment":
+            cards.assign(order, case_id, shares)
+
+    periods = Periods(cards)
+    expected = {}
+    for number, steps in enumerate(permutations(["refund", "chargeback", "name a", "name b"])):
+        a = f"a-{number}"
+        b = f"b-{number}"
+        order = cards.order(splits={a: 60_00, b: 40_00})
+        cards.settle(line("payment", order))
+        cards.release(order)
+        for step in steps:
+            if step == "name a":
+                name(order, "re_1", "refund refunded", {a: 30_00})
+            elif step == "name b":
+                name(order, "dp_1", "dispute lost", {b: 40_00})
+            else:
+                cards.settle(line(step, order, LINES[step]))
+        expected |= {a: (30_00, 0, 27_00), b: (0, 40_00, 0)}
+    totals = periods.totals(periods.start, periods.now())
+    assert {total.seller_id: (total.refunds, total.clawbacks, total.net) for total in totals} == expected
 
 
 @pytest.mark.parametrize("is_released", [False, True])

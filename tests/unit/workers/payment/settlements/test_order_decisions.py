@@ -302,22 +302,6 @@ def test_requesting_a_refund_of_the_shortfall_does_not_mark_an_order_paid():
 
 
 @pytest.mark.parametrize(
-    ("lines", "counts_as_refund"),
-    [
-        ([], False),
-        ([refund(30_00)], True),
-        ([chargeback(40_00)], False),
-        ([refund(30_00), chargeback(40_00)], False),
-        ([refund(30_00), chargeback(40_00), chargeback_reversal(39_99)], False),
-        ([refund(30_00), chargeback(40_00), chargeback_reversal(40_00)], True),
-        ([refund(30_00), refund_reversal(30_00)], False),
-    ],
-)
-def test_orders_deductions_count_as_refunds_only_if_no_chargeback_is_outstanding(lines, counts_as_refund):
-    assert paid_order(*lines).has_only_refunds is counts_as_refund
-
-
-@pytest.mark.parametrize(
     ("requested", "expected"),
     [
         ({"B": 10_00}, Balances(sellers=70_00)),
