@@ -1796,6 +1796,7 @@ CREATE TABLE public.disputes (
     case_id text,
     awaits_line_since timestamp with time zone,
     checked_at timestamp with time zone,
+    awaits_sellers boolean,
     CONSTRAINT disputes_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
     CONSTRAINT disputes_resolution_check CHECK (((resolved_at IS NULL) = (resolution_hash IS NULL))),
     CONSTRAINT disputes_resolved_at_check CHECK (((state = 'resolved'::text) = (resolved_at IS NOT NULL))),
@@ -2178,6 +2179,7 @@ CREATE TABLE public.losses (
     booked_dispute_shares json,
     card_case jsonb,
     booked_card_case jsonb,
+    asks_for_sellers boolean,
     CONSTRAINT losses_booked_as_check CHECK ((booked_as = ANY (ARRAY['standing'::text, 'withdrawn'::text])))
 );
 
@@ -3405,6 +3407,14 @@ CREATE VIEW public.transfer_verdicts AS
          LIMIT 1) g ON (g.is_open))
      LEFT JOIN public.ended_instructions e ON ((e.end_to_end_id = c.end_to_end_id)));
 
+CREATE TABLE public.unnamed_losses (
+    payment_id uuid NOT NULL,
+    amount_minor bigint NOT NULL,
+    dismissed_minor bigint DEFAULT '0'::bigint NOT NULL,
+    case_id text,
+    listed_at timestamp with time zone NOT NULL
+);
+
 CREATE VIEW public.unproven_losses AS
  SELECT f.forgotten_id,
     f.forgotten_from AS since,
@@ -3959,6 +3969,9 @@ ALTER TABLE ONLY public.transfers
 ALTER TABLE ONLY public.transfers
     ADD CONSTRAINT transfers_pkey PRIMARY KEY (payout_id);
 
+ALTER TABLE ONLY public.unnamed_losses
+    ADD CONSTRAINT unnamed_losses_pkey PRIMARY KEY (payment_id);
+
 ALTER TABLE ONLY public.verified_names
     ADD CONSTRAINT verified_names_pkey PRIMARY KEY (shop_id, seller_id, verdict_id);
 
@@ -4403,6 +4416,8 @@ CREATE INDEX trace_contexts_recorded_at_idx ON public.trace_contexts USING brin 
 CREATE INDEX transfers_open_idx ON public.transfers USING btree (touched_at) WHERE (state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]));
 
 CREATE INDEX transfers_unpaid_idx ON public.transfers USING btree (state) WHERE (state = ANY (ARRAY['failed'::text, 'returned'::text]));
+
+CREATE INDEX unnamed_losses_open_idx ON public.unnamed_losses USING btree (listed_at) WHERE (amount_minor > dismissed_minor);
 
 CREATE INDEX webhook_deliveries_catch_up_idx ON public.webhook_deliveries USING btree (shop_id, next_attempt_at) WHERE ((ended_at IS NULL) AND (attempts > 0) AND (catch_ups_left > 0));
 

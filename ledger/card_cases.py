@@ -70,6 +70,15 @@ class Case(Struct, frozen=True, gc=False):
         return self.kind is CaseKind.REFUND
 
     @property
+    def named_minor(self) -> int:
+        return sum(share_minor for _, share_minor in self.shares)
+
+    @property
+    def is_final_loss(self) -> bool:
+        """Whether the buyer has this money for good."""
+        return self.outcome in {CaseOutcome.LOST, CaseOutcome.REFUNDED}
+
+    @property
     def stands(self) -> bool:
         """Whether the buyer has, or may get, this money."""
         return self.kind is not CaseKind.INQUIRY and self.outcome in _STANDING
@@ -268,7 +277,7 @@ def reduce_lines(
 
     standing = list_standing(cases)
     refunds = [case for case in standing if case.is_refund]
-    named_minor = sum(share_minor for case in refunds for _, share_minor in case.shares)
+    named_minor = sum(case.named_minor for case in refunds)
     unnamed_minor = sum(case.amount_minor for case in refunds if not case.shares)
     disputed_minor = sum(case.amount_minor for case in standing if case.shares and not case.is_refund)
 
@@ -309,7 +318,7 @@ def match_cases(cases: Sequence[Case], deductions: Deductions) -> LineMatch:
 def divide_taken(case: Case, taken_minor: int) -> dict[SellerId, int]:
     """Divide the lines that a case has taken among its sellers, up to their shares."""
     shares = dict(case.shares)
-    named_minor = min(taken_minor, sum(shares.values()))
+    named_minor = min(taken_minor, case.named_minor)
     return dict(zip(shares, share_out(named_minor, list(shares.values())), strict=True))
 
 

@@ -26,7 +26,7 @@ from ledger.card_cases import (
     match_declared,
     match_lines,
 )
-from ledger.card_totals import Share, Totals, divide_loss
+from ledger.card_totals import Share, Totals, divide_loss, find_unnamed_loss
 from ledger.ids import SellerId
 from ledger.money import share_out
 
@@ -67,6 +67,26 @@ def find_fully_charged_sellers(totals: Totals, outlook: Outlook) -> set[SellerId
     if not totals.is_paid or _sum_chargebacks(totals) < _sum_disputes(totals):
         return set()
     return _compare_with_booked(decide_kept(totals, outlook), totals, outlook)
+
+
+def is_loss_shared(totals: Totals, outlook: Outlook) -> bool:
+    """
+    Return whether several sellers share a loss that names none of them, or will once its line is booked.
+
+    An open complaint or a withdrawn assignment takes such a loss only for now, and so names nobody here. The
+    cases of `totals` have their whole amounts.
+    """
+    if len(outlook.rooms_minor) == 1:
+        return False
+    if _has_estimate(totals) and not totals.deducted_minor:
+        # Only its line will show whether it takes everything.
+        return True
+    shares = [structs.replace(share, disputed_minor=0, withdrawn_minor=0) for share in totals.shares]
+    booked = structs.replace(totals, shares=tuple(shares))
+    projected = _project(booked, outlook, returned_minor=0)
+    return any(
+        find_unnamed_loss(_as_booked(version, outlook)).amount_minor for version in (booked, projected)
+    )
 
 
 def _compare_with_booked(kept: Mapping[SellerId, int], totals: Totals, outlook: Outlook) -> set[SellerId]:
@@ -111,21 +131,25 @@ def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
 def _divide(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
     """Return what the lines of `totals` leave each seller."""
     rooms_minor = outlook.rooms_minor
+    borne = divide_loss(_as_booked(totals, outlook), rooms_minor)
+    return {seller_id: room_minor - borne[seller_id] for seller_id, room_minor in rooms_minor.items()}
+
+
+def _as_booked(totals: Totals, outlook: Outlook) -> Totals:
+    """Return the totals with a share for each named seller, and their cases less their assignments."""
     shares = {share.seller_id: share for share in totals.shares}
     # A notice that waits may name a seller who has no share yet.
     for seller_id in _sum_shares(totals.cases).keys() - shares.keys():
-        room_minor = rooms_minor[seller_id]
+        room_minor = outlook.rooms_minor[seller_id]
         split_minor = room_minor + outlook.requested_minor[seller_id] + outlook.resolved_minor[seller_id]
         shares[seller_id] = Share(
             seller_id, room_minor, standing_minor=0, withdrawn_minor=0, split_minor=split_minor
         )
-    divided = structs.replace(
+    return structs.replace(
         totals,
         shares=tuple(shares[seller_id] for seller_id in sorted(shares)),
         cases=deduct_assignments(totals.cases, outlook.assigned_minor),
     )
-    borne = divide_loss(divided, rooms_minor)
-    return {seller_id: room_minor - borne[seller_id] for seller_id, room_minor in rooms_minor.items()}
 
 
 def _sum_refunds(totals: Totals) -> int:

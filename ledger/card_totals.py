@@ -138,6 +138,13 @@ class _Limits(NamedTuple):
     withdrawn_assignments_minor: int
 
 
+class UnnamedLoss(NamedTuple):
+    """What all sellers of an order share, in minor units, and the cases that are part of it."""
+
+    amount_minor: int
+    case_ids: Sequence[str] = ()
+
+
 def overpaid_minor(rest_minor: int, *, is_funded: bool) -> int:
     """
     Return the surplus that a shop is shown: what the buyer paid above the order, and has not got back.
@@ -223,6 +230,30 @@ def _divide_chargeback(
         seller_id: by_shares[seller_id] + part_minor
         for seller_id, part_minor in zip(by_shares, in_proportion, strict=True)
     }
+
+
+def find_unnamed_loss(totals: Totals, exempt_ids: Collection[str] = ()) -> UnnamedLoss:
+    """
+    Return the part of an order's loss that falls on all sellers, less that of the cases `exempt_ids`.
+
+    If 30.00 of a chargeback of 40.00 is assigned, that is 10.00. A won or failed case adds nothing, since its
+    money comes back. Nor is there any once the sellers have lost everything, whoever is named.
+    """
+    limits = _find_limits(totals)
+    position = _decide_position(totals, limits)
+    if position.credited_minor <= totals.declared_minor + totals.reimbursed_minor:
+        return UnnamedLoss(0)
+    loss_minor = totals.amount_minor - position.credited_minor + position.excess_minor
+    unnamed_minor = loss_minor - sum(fill_in_turn(loss_minor, limits))
+    match = match_cases(totals.cases, find_deductions(totals, assigned_minor=totals.assigned_minor))
+    case_ids = []
+    for case in totals.cases:
+        of_case_minor = max(0, match.taken_minor[case.case_id] - case.named_minor)
+        if case.is_reversed or case.case_id in exempt_ids:
+            unnamed_minor -= of_case_minor
+        elif of_case_minor:
+            case_ids.append(case.case_id)
+    return UnnamedLoss(unnamed_minor, case_ids) if unnamed_minor > 0 else UnnamedLoss(0)
 
 
 def divide_awaited(

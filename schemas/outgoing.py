@@ -536,7 +536,8 @@ class LossRejected(_Answer):
 class NoticeAccepted(OutgoingData):
     """The notice is recorded. Without `order_id`, no order has its payment yet, and it waits for 30 days.
 
-    `warning` names a part of it that is ignored or must wait. Money that it moves has its own events.
+    `warning` names a part of it that is ignored or must wait, or says that a loss names no seller. Money that
+    it moves has its own events.
     """
 
     TYPE: ClassVar[str] = "notice.accepted"

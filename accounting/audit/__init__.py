@@ -27,7 +27,7 @@ These tables are covered only in part:
   the freezes in `disputes`; `sent_at` only until its message is archived. Not noticed, if the case is
   changed to match: marking a notice as waiting, which the relay undoes; detaching one that preceded its
   order; and changing `received_at`, which orders the notices of one second. Nor is ending the freeze of a
-  lost or refunded case before its line, with a forged `dispute.accepted`.
+  lost or refunded case before it has its line and its sellers, with a forged `dispute.accepted`.
 - `password_attempts`: accepted attempts are compared with withdrawals, schedules and password changes;
   refused ones are not.
 - `seller_links`: compared with their signed events, and with the seller page's requests of the last 30 days;

@@ -177,7 +177,10 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "refunds": {"u": _REFUND_STATE},
         "refund_parts": {"u": _PART_STATE},
         "disputes": {
-            "u": ("state", "reason", "resolved_at", "resolution_hash", "awaits_line_since", "checked_at")
+            "u": (
+                "state", "reason", "resolved_at", "resolution_hash", "awaits_line_since", "checked_at",
+                "awaits_sellers",
+            )
         },
         "card_notices": {"u": ("key_id", "received_at", "order_id", "applied_at")},
         "claims": {

@@ -150,6 +150,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "card_movements": "ri",
     "card_adjustments": "ri",
     "losses": "riu",
+    "unnamed_losses": "riu",
     "credit_returns": "riu",
     "claims": "riu",
     "payments": "ru",
@@ -243,6 +244,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_adjustments": "ri",
         "card_notices": "riu",
         "losses": "riu",
+        "unnamed_losses": "riu",
         **_SETTLEMENTS,
         # A release funds a card order whose commission pays its provider's fee.
         "settlement_lines": "ru",
@@ -465,9 +467,12 @@ _REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
 _REFUND_RETURNS: Final = {"credit_returns": ("return_id", "refund_key")}
 # Enough to tell a buyer's dispute from a card case's freeze, without the complaint.
 _FREEZES: Final = {
-    "disputes": ("dispute_key", "shop_id", "order_id", "dispute_id", "state", "case_id", "awaits_line_since"),
+    "disputes": (
+        "dispute_key", "shop_id", "order_id", "dispute_id", "state", "case_id", "awaits_line_since",
+        "awaits_sellers",
+    ),
     "dispute_holds": ("dispute_key", "hold_id"),
-}
+}  # fmt: skip
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},

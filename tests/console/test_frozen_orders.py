@@ -82,3 +82,16 @@ def test_the_consoles_pages_of_card_cases_are_accessible(open_tab, office, shop)
     tab.goto("/todo?kind=disputes")
     expect(tab.get_by_role("link", name="End the freeze")).to_be_visible()
     inspect(tab, "overdue-freeze")
+
+
+def test_operator_follows_a_loss_without_a_seller_to_its_assignment(open_tab, office):
+    shop = CardShop(office.harness, currency="EUR")
+    order = shop.order(splits={"a": 60_00, "b": 40_00})
+    shop.settle(line("payment", order), line("chargeback", order, -40_00))
+    tab = log_in(open_tab(office.url), office.ada)
+    tab.get_by_role("link", name="Find out whose card losses these are").click()
+    expect(tab.locator("main")).to_contain_text("no notice has reported it")
+    inspect(tab, "unnamed-losses")
+    tab.get_by_role("link", name="Assign").click()
+    expect(tab.get_by_role("textbox", name="Loss")).to_have_value("")
+    inspect(tab, "assign-unnamed-loss")

@@ -147,8 +147,8 @@ def _check_item(order, item, lines):
             accepted = sum(event["amount"] for event in order.events("hold.refunded", **hold))
             late = refunds + item.price - price - accepted
             check(late == _late_refunds_by_events(order, hold))
-            if order.was_charged_back:
-                # A provider's line names no item, so a refund beside a chargeback may count as either.
+            if order.was_charged_back and not order.has_notices:
+                # Without a case, nothing says whose line a refund beside a chargeback is.
                 check(0 <= late <= sum(item.refunded_late for item in order.items))
             else:
                 check(late == item.refunded_late)

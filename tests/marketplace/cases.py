@@ -120,6 +120,13 @@ class Case:
         notice.answered_at = time.time()
         require(answer.data.get("order_id") in right_ids, Promise.SHOP, f"a notice got `{answer}`", order)
 
+    async def let_all_share(self):
+        """Answer the warning about a loss that names nobody, by resolving the case's freeze."""
+        freeze = await self._shop.event("hold.frozen", order_id=self.order.id)
+        await self._shop.send(
+            self.order, "dispute.resolved", {"dispute_id": freeze["dispute_id"], "refunds": []}
+        )
+
     def _is_only_case(self):
         """The refund of a second charge is a case of another payment, and does not count."""
         return [case for case in self.order.cases if case.reference == self.order.card_reference] == [self]

@@ -50,6 +50,7 @@ REQUIRED_NOTICES = {
     "after the release",
     "for no seller",
     "naming nobody",
+    "warned that it names nobody",
     "beside another case",
 }
 
@@ -100,6 +101,7 @@ def _describe(case, notice, sent_before):
         "after the release": notice.was_released,
         "for no seller": not case.item and not waits,
         "naming nobody": case.item and not webhook.names_seller and len(case.order.items) > 1,
+        "warned that it names nobody": "names no seller" in notice.answer.data.get("warning", ""),
         "beside another case": case.item
         and any(other.item for other in case.order.cases if other is not case),
     }

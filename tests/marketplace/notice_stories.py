@@ -127,3 +127,56 @@ async def has_a_refunded_item_charged_back(order, a, _b):
     is_declared = await after_sale.refund_if_possible(order, a, a.price)
     require(not is_declared, Promise.SHOP, "a refund was accepted after the release", order)
     await after_sale.charge_back_a_refunded_item(order, a, a.price)
+
+
+async def _lose_naming_nobody(case):
+    """Lose a dispute, and pass on Stripe's webhook as it is; return the same webhook with its seller."""
+    case.deduct("chargeback")
+    case.item.kept -= case.amount
+    await case.pass_on(case.webhook("dispute lost", names_seller=False))
+    warning = case.notices[-1].answer.data.get("warning", "")
+    require("names no seller" in warning, Promise.SHOP, "a loss named nobody, without a warning", case.order)
+    return case.webhook("dispute lost")
+
+
+async def _check_frozen_beyond_the_period(order):
+    await order.shop.event("hold.reduced", order_id=order.id)
+    await days(order.shop.terms.delivery_days + order.protection_days + 1)
+    await order.shop.world.quiet.passed()
+    message = "a hold was released while a loss named nobody"
+    require(not order.events("hold.released"), Promise.SELLER, message, order)
+
+
+@_story
+async def names_the_seller_of_a_loss_after_the_period(order, _a, b):
+    await order.report()
+    order.pay()
+    case = Case(order, b.price, b)
+    named = await _lose_naming_nobody(case)
+    await _check_frozen_beyond_the_period(order)
+    await case.pass_on(named)
+
+
+@_story
+async def lets_all_sellers_share_a_refund(order, a, b):
+    await order.report()
+    order.pay()
+    case = Case(order, 10_00)
+    case.deduct("refund")
+    for item, share in ((a, 6_00), (b, 4_00)):
+        item.kept -= share
+        item.refunded_late += share
+    await case.pass_on(case.webhook("refund refunded"))
+    await _check_frozen_beyond_the_period(order)
+    await case.let_all_share()
+
+
+@_story
+async def leaves_it_to_operators_to_name_the_seller_after_the_release(order, _a, b):
+    await order.sell()
+    case = Case(order, b.price, b)
+    await _lose_naming_nobody(case)
+    await order.shop.world.quiet.passed()
+    order.shop.world.operators.unnamed_losses[order.shop.id, order.id] = case
+    await order.shop.event("loss.accepted", Promise.SELLER, order_id=order.id)
+    b.unnamed = 0

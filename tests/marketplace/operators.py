@@ -58,6 +58,8 @@ class Operators:
         # What the shops would answer if operators asked them, by shop and dispute.
         self.abandoned_disputes = set()
         self.won_disputes = set()
+        self.unnamed_losses = {}
+        """The case that a shop would name if operators asked it about a loss, by shop and order."""
 
     async def read(self, *arguments, **how):
         """Run one command, and return its output."""

@@ -10,6 +10,7 @@ from tests.marketplace.bank import Entry
 from tests.marketplace.clock import days
 from tests.marketplace.operators import Refused
 from tests.marketplace.order import Order
+from tests.marketplace.promises import money
 from tests.marketplace.todo_list import TodoList
 
 _TAG = re.compile(r"TRN\d+X")
@@ -26,6 +27,7 @@ class Runbook:
             "reviews": self._review_withdrawal,
             "failed_refunds": self._retry_refund,
             "won_disputes": self._cancel_refund,
+            "unnamed_losses": self._assign_loss,
             "deposits": self._ask_for_deposit,
             "disputes": self._decide_dispute,
         }
@@ -109,6 +111,14 @@ class Runbook:
         if (shop.id, case.target["dispute"]) in self._operators.won_disputes:
             order = _order_of(shop, case)
             await self._operators.decide(order, "dispute won on appeal", "refund", "cancel", *case.options)
+
+    async def _assign_loss(self, shop, case):
+        order = _order_of(shop, case)
+        if loss := self._operators.unnamed_losses.get((shop.id, order.id)):
+            part = f"--part={loss.item.seller.id}={money(loss.amount)} EUR"
+            command = ("loss", "assign", shop.id, case.target["loss"], f"--order={order.id}", part)
+            await self._operators.decide(order, "loss that names nobody", *command)
+            order.changes += 1
 
     async def _ask_for_deposit(self, shop, case):
         if shop.pays_deposits:

@@ -17,7 +17,7 @@ OWNERS = {
         queue_progress recorded_messages set_aside_events signed_messages
     """,
     "infra/postgres/": "deployment sweep_marks",
-    "workers/escrow/card_orders/": "losses",
+    "workers/escrow/card_orders/": "losses unnamed_losses",
     "workers/escrow/notices/": "card_notices",
     "workers/escrow/clawbacks/": "claims taken_parts",
     "workers/escrow/credits/": "seller_credits",

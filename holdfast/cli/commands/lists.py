@@ -132,6 +132,8 @@ def list_disputes(
 
 
 def _explain_freeze(dispute: Dispute) -> str | None:
+    if dispute.awaits_sellers:
+        return "names no seller"
     if dispute.has_deduction:
         return "the booked lines do not cover it"
     return "awaits its line" if dispute.awaits_line_since else None
@@ -147,6 +149,7 @@ def _describe_dispute(dispute: Dispute) -> dict[str, object]:
         "complaint": dispute.complaint,
         "case": dispute.case_id,
         "awaits_line_since": dispute.awaits_line_since,
+        "awaits_sellers": dispute.awaits_sellers,
         "opened_at": dispute.opened_at,
         "resolved_at": dispute.resolved_at,
         "overdue": dispute.is_overdue,

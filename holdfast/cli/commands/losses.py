@@ -1,10 +1,49 @@
 """`holdfast loss`: say which sellers bear a refund or chargeback of a card order."""
 
+from dataclasses import asdict
+
 import typer
 
+from accounting.actions.policy import Resource
+from accounting.amounts import money
+from holdfast.cli.command_line import example
+from holdfast.cli.commands.lists import OffsetOption, print_paging_hint, require_shop
+from holdfast.cli.options import JsonOption, LimitOption, OptionalShopOption
+from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
-from workers.escrow.card_orders.commands import AssignLoss, WithdrawLoss
+from holdfast.environment import Environment
+from workers.escrow.card_orders.commands import AssignLoss, DismissLoss, WithdrawLoss
+from workers.query.records.unnamed_losses import find_unnamed_losses
 
 app = typer.Typer(help="Assign a card order's refund or chargeback to sellers.", no_args_is_help=True)
+
+
+@app.command("list")
+@example("--shop acme")
+def list_losses(
+    shop: OptionalShopOption = None,
+    *,
+    limit: LimitOption = 100,
+    offset: OffsetOption = 0,
+    json: JsonOption = False,
+) -> None:
+    """List the card losses that all sellers of an order share because nobody named one, oldest first."""
+    with Environment(Resource.DATABASE).reading() as connection:
+        require_shop(connection, shop)
+        losses = find_unnamed_losses(connection, shop, limit=limit, offset=offset)
+    if json:
+        print_json([asdict(loss) for loss in losses])
+        return
+    print_table(
+        ("since (UTC)", "shop", "order", "case", "amount#"),
+        [
+            (loss.since, loss.shop, loss.order, loss.case, money(loss.amount, loss.currency))
+            for loss in losses
+        ],
+    )
+    print_paging_hint(len(losses), limit=limit, offset=offset)
+
+
 add_command(app, "assign", AssignLoss)
 add_command(app, "withdraw", WithdrawLoss)
+add_command(app, "dismiss", DismissLoss)

@@ -116,8 +116,8 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.CARD_REFUNDS: _Wording(
         "Follow up card refunds and chargebacks",
-        "The providers' reports do not cover them after 14 days. Ask the shop to make a refund. For a frozen"
-        " card case, ask it to send the case's latest notice, or to resolve the freeze.",
+        "They are unsettled after 14 days. Ask the shop to make a refund. For a frozen card case, ask it to"
+        " send the case's latest notice with its sellers, or to resolve the freeze.",
         forms={None: {"refund-settle": "Settle by hand", "refund-cancel": "Cancel"}, "freeze": {}},
     ),
     TaskKind.WON_DISPUTES: _Wording(
@@ -125,6 +125,12 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         "The provider has reversed the chargeback. Unless the buyer is still owed the money, return it to the"
         " sellers with `holdfast refund cancel` and its option `--dispute`.",
         forms={None: {"refund-cancel": "Cancel"}},
+    ),
+    TaskKind.UNNAMED_LOSSES: _Wording(
+        "Find out whose card losses these are",
+        "Nobody has named a seller, so all sellers of the order share the loss. Ask the shop to name one, or"
+        " assign it yourself. Dismiss it if they should share it.",
+        forms={None: {"loss-assign": "Assign", "loss-dismiss": "Dismiss"}},
     ),
     TaskKind.DEPOSITS: _Wording(
         "Ask shops for a deposit",

@@ -207,9 +207,25 @@ losses = Table(
     # The booked amount leaves out what is assigned under this id.
     Column("card_case", JSONB, nullable=True),
     Column("booked_card_case", JSONB, nullable=True),
+    # The case began after release 0.13 was finalized, so it freezes its order until it names sellers.
+    Column("asks_for_sellers", Boolean, nullable=True),
     CheckConstraint("booked_as IN ('standing', 'withdrawn')", name="booked_as"),
     # The overdue scan retries these.
     Index("losses_waiting_idx", "waits_since", postgresql_where=text("waits_since IS NOT NULL")),
+)
+
+# What all sellers of a card order share because nobody has named one. Only operators' to-do list reads this.
+unnamed_losses = Table(
+    "unnamed_losses",
+    metadata,
+    Column("payment_id", Uuid, primary_key=True),
+    Column("amount_minor", BigInteger, nullable=False),
+    # How much of it operators have dismissed.
+    Column("dismissed_minor", BigInteger, nullable=False, server_default="0"),
+    # A case that is part of it.
+    Column("case_id", Text, nullable=True),
+    moment("listed_at"),
+    Index("unnamed_losses_open_idx", "listed_at", postgresql_where=text("amount_minor > dismissed_minor")),
 )
 
 # What a card provider has said about a refund, inquiry or dispute: a row for each distinct `notice.reported`.

@@ -312,9 +312,11 @@ disputes = Table(
     Column("resolution_hash", LargeBinary, nullable=True),
     # Set if Holdfast opened it to freeze a card case's money; `event_id` is then a notice of that case.
     Column("case_id", Text, nullable=True),
-    # Since when that case is lost or refunded and lacks its line, and when that was last checked.
+    # Since when that case is lost or refunded and lacks its line or sellers, and when that was last checked.
     moment("awaits_line_since", nullable=True),
     moment("checked_at", nullable=True),
+    # It has its line, and lacks only its sellers.
+    Column("awaits_sellers", Boolean, nullable=True),
     CheckConstraint(is_one_of("state", DisputeState), name="state"),
     CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
     CheckConstraint("(state = 'resolved') = (resolved_at IS NOT NULL)", name="resolved_at"),

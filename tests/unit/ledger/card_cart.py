@@ -7,8 +7,8 @@ from msgspec import structs
 from ledger.card_cases import Case, CaseKind, CaseOutcome, deduct_assignments
 from ledger.card_outlook import Outlook
 from ledger.card_refunds import SellerLoss, divide_refunds
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
-from workers.escrow.notices.decisions import find_freezing
+from ledger.card_totals import Share, Totals, decide_position, divide_chargeback, find_unnamed_loss
+from workers.escrow.notices.decisions import find_freezing, find_unnamed
 from workers.payment.settlements.order_decisions import add_lines
 
 SPLITS = {"A": 60_00, "B": 40_00}
@@ -53,7 +53,7 @@ class Cart:
         """Win a `dispute.opened` whose chargeback awaits the order's first reversal."""
         self._won[seller_id] = ((charged_back, charged_back),)
 
-    def notify(self, case_id, state, amount, **shares):
+    def notify(self, case_id, state, amount, *, is_estimate=False, **shares):
         """Add a case, which is newer than the others. `state` is, say, "dispute lost"."""
         kind, outcome = state.split()
         case = Case(
@@ -63,6 +63,7 @@ class Cart:
             amount_minor=amount,
             occurred_at_us=len(self._cases),
             shares=tuple(sorted(shares.items())),
+            is_estimate=is_estimate,
         )
         self._cases.append(case)
 
@@ -100,6 +101,14 @@ class Cart:
     def freezing_cases(self):
         freezing = find_freezing(self._totals(), self._outlook(), self._requested + self._resolved)
         return {case.case_id for case in freezing}
+
+    def unnamed_cases(self):
+        unnamed = find_unnamed(self._totals(), self._outlook(), self._requested + self._resolved)
+        return {case.case_id for case in unnamed}
+
+    def unnamed_loss(self, *exempt_ids):
+        loss = find_unnamed_loss(self._booked_totals(), exempt_ids)
+        return loss.amount_minor, list(loss.case_ids)
 
     def _rooms(self):
         declared = self._requested + self._resolved

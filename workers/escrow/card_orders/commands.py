@@ -29,6 +29,7 @@ from workers.escrow.card_orders import store
 from workers.escrow.card_orders.assignments import LossEvent, Recorded, record_loss
 from workers.escrow.card_orders.losses import Losses
 from workers.escrow.card_orders.rebooking import rebook_orders, request_case_update
+from workers.escrow.card_orders.unnamed_loss_store import dismiss_loss
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.part_store import AdjustableHold
 from workers.escrow.clawbacks.sharing import put_back, return_to_hold
@@ -341,3 +342,35 @@ class WithdrawLoss(_LossCommand):
         if self.loss not in store.find_losses(context.work.connection, self.shop, self.order):
             raise CommandFailed(f"order {self.order} has no loss {self.loss}: see `holdfast trace`")
         return self._book(context, LossWithdrawn(loss_id=self.loss, order_id=self.order), "withdrawn", {})
+
+
+class DismissLoss(Command):
+    """
+    Take a card order's loss that names no seller off the to-do list. All its sellers keep sharing it.
+
+    It moves no money and ends no freeze, and the loss can still be assigned. A further loss is listed again.
+    """
+
+    policy = Policy("loss dismiss", Approval.ONE)
+    example = "acme o-1 --why 'the whole parcel was lost'"
+    button = "dismiss the loss"
+    form = Form("Let all sellers share a card loss")
+
+    shop: fields.ShopArgument
+    order: Annotated[fields.Order, Argument("ORDER", "The order's id.")]
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        connection = context.work.connection
+        context.require_shop(self.shop)
+        key = (self.shop, self.order)
+        order = lock_orders(connection, [key], exclusive=True).get(key)
+        amount_minor = dismiss_loss(connection, order.payment_id) if order else None
+        if order is None or amount_minor is None:
+            raise CommandFailed(
+                f"shop {self.shop} has no listed loss of order {self.order}: see `holdfast loss list`"
+            )
+        details = {"order": self.order, "amount": amount_minor, "currency": order.currency}
+        context.record("loss_dismissed", f"{self.shop}/{self.order}", details)
+        shared = money(amount_minor, order.currency)
+        return Result(details, f"all sellers of order {self.order} keep sharing its loss of {shared}")

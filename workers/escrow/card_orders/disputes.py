@@ -16,6 +16,7 @@ from ledger.card_totals import divide_awaited
 from ledger.ids import SellerId
 from schemas.disputes import DisputeOpened
 from workers.escrow.card_orders import store
+from workers.escrow.card_orders.rebooking import request_case_update
 from workers.escrow.card_orders.store import DisputeShare
 from workers.escrow.disputes.decisions import ProtectedHold
 from workers.escrow.disputes.store import DisputedOrder
@@ -75,6 +76,9 @@ def record_resolution(
 ) -> None:
     """Record a dispute's end. `excess_minor` has each seller of the resolution, and none if it is won."""
     if seller_ids is None:
+        if order.has_cases:
+            # The end of a case's freeze decides whether operators are asked for that case's sellers.
+            request_case_update(work, order.payment_id)
         return
     shares = [
         DisputeShare(seller_id=seller_id, kind="lost", amount=lost_minor)

@@ -18,6 +18,7 @@ from infra.postgres.deployment import Gate
 from ledger.card_refunds import SellerLoss, divide_refunds
 from ledger.card_totals import divide_chargeback
 from ledger.ids import SellerId
+from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.clawbacks.part_store import AdjustableHold, PartialChargebackOrder, find_last_reasons
@@ -172,6 +173,7 @@ class Losses:
             work.connection, {order.payment_id: order.chargeback_minor for order in held}
         )
         resume_orders(work, [order.payment_id for order in held])
+        update_unnamed_losses(work, held)
 
     def _divide_by_kind(self, order: CardOrder, *, counts_refunds: bool) -> dict[UUID, _ByKind]:
         """Return each hold's share of a paid order's chargeback, as a refund and the rest."""

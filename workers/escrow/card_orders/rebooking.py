@@ -25,6 +25,7 @@ from ledger.ids import derive_id
 from workers.business_keys import ShopCurrency
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.losses import Losses
+from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
@@ -76,7 +77,10 @@ def rebook_orders(work: UnitOfWork, orders: Collection[DisputedOrder]) -> None:
             continue
         if rebooking.book(order, is_requested=True):
             store.mark_booked(connection, order.shop_id, order.order_id, order.requested_totals.cases)
-        elif order.requested_totals != order.totals:
+            continue
+        # Its sellers are named, even if their money cannot move yet.
+        update_unnamed_losses(work, [order])
+        if order.requested_totals != order.totals:
             # What a refund has changed need not wait with them.
             rebooking.book(order, is_requested=False)
 

@@ -47,6 +47,8 @@ class Loss:
     is_waiting: bool
     dispute_shares: list[DisputeShare] | None
     case: Case | None
+    # False for a case that began before release 0.13 was finalized.
+    asks_for_sellers: bool
 
     @property
     def is_assigned_or_withdrawn(self) -> bool:
@@ -68,6 +70,7 @@ def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[
             is_waiting=row.waits_since is not None,
             dispute_shares=row.dispute_shares,
             case=row.card_case and convert(row.card_case, Case),
+            asks_for_sellers=bool(row.asks_for_sellers),
         )
         for row in connection.execute(losses.select().filter_by(shop_id=shop_id, order_id=order_id))
     }
@@ -83,10 +86,14 @@ def write_loss(
     )
 
 
-def write_case(connection: Connection, shop_id: ShopId, order_id: OrderId, case: Case) -> None:
+def write_case(
+    connection: Connection, shop_id: ShopId, order_id: OrderId, case: Case, *, asks_for_sellers: bool
+) -> None:
     """Store a case as its notices state it. Only `mark_booked` adds what is assigned of it."""
     stated = {name: value for name, value in to_builtins(case).items() if name != "assigned_minor"}
-    write_loss(connection, shop_id, order_id, case.case_id, card_case=stated)
+    write_loss(
+        connection, shop_id, order_id, case.case_id, card_case=stated, asks_for_sellers=asks_for_sellers
+    )
 
 
 def mark_waiting(connection: Connection, shop_id: ShopId, order_id: OrderId, *, now: datetime) -> bool:

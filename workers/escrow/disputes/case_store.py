@@ -8,6 +8,8 @@ from uuid import UUID
 from sqlalchemy import Connection, exists, select, update
 
 from infra.postgres.tables import card_notices, disputes
+from ledger.card_cases import CaseOutcome
+from ledger.ids import OrderId, ShopId
 from ledger.states import DisputeState
 from workers.escrow.disputes.store import DisputedOrder, mark_resolved
 
@@ -26,9 +28,14 @@ class CaseFreeze:
     awaits_line_since: datetime | None
     overruled_at: datetime | None
 
+    @property
+    def is_shared_by_decision(self) -> bool:
+        """Whether it was resolved once its case was lost or refunded: all sellers share what names nobody."""
+        return self.overruled_at is not None and self.awaits_line_since is not None
 
-def find_freezes(connection: Connection, order: DisputedOrder) -> list[CaseFreeze]:
-    query = disputes.select().filter_by(shop_id=order.shop_id, order_id=order.order_id)
+
+def find_freezes(connection: Connection, shop_id: ShopId, order_id: OrderId) -> list[CaseFreeze]:
+    query = disputes.select().filter_by(shop_id=shop_id, order_id=order_id)
     return [
         CaseFreeze(
             dispute_key=row.dispute_key,
@@ -42,8 +49,12 @@ def find_freezes(connection: Connection, order: DisputedOrder) -> list[CaseFreez
     ]
 
 
-def has_later_notice(connection: Connection, dispute_key: UUID, *, than: datetime) -> bool:
-    """Return whether a dispute is a freeze whose case has a notice that the shop sent after this time."""
+def is_frozen_again(connection: Connection, dispute_key: UUID, *, resolved_at: datetime) -> bool:
+    """
+    Return whether a dispute is a freeze that would have returned, had it been resolved at this time.
+
+    Any later notice of its case freezes again, but does not ask again for the sellers of a final loss.
+    """
     dispute = disputes.c
     notice = card_notices.c
     of_case = (
@@ -51,11 +62,13 @@ def has_later_notice(connection: Connection, dispute_key: UUID, *, than: datetim
         & (notice.order_id == dispute.order_id)
         & (notice.case_id == dispute.case_id)
     )
-    return bool(
-        connection.scalar(
-            select(exists().where(dispute.dispute_key == dispute_key, of_case, notice.sent_at > than))
-        )
+    has_later_notice = exists().where(of_case, notice.sent_at > resolved_at)
+    was_final = exists().where(
+        of_case, notice.sent_at <= resolved_at, notice.outcome.in_([CaseOutcome.LOST, CaseOutcome.REFUNDED])
     )
+    is_answered = dispute.awaits_sellers.is_(True) & was_final
+    query = select(has_later_notice & ~is_answered).where(dispute.dispute_key == dispute_key)
+    return bool(connection.scalar(query))
 
 
 def find_shop_dispute_ids(connection: Connection, order: DisputedOrder) -> list[str]:
@@ -66,10 +79,12 @@ def find_shop_dispute_ids(connection: Connection, order: DisputedOrder) -> list[
     return list(connection.scalars(query))
 
 
-def mark_awaiting_line(connection: Connection, dispute_key: UUID, *, since: datetime, now: datetime) -> None:
-    """Record that a freeze's case is lost or refunded, and still lacks its line."""
+def mark_awaiting(
+    connection: Connection, dispute_key: UUID, *, has_line: bool, since: datetime, now: datetime
+) -> None:
+    """Record that a freeze's case is lost or refunded, and still lacks its line, or else its sellers."""
     row = update(disputes).filter_by(dispute_key=dispute_key)
-    connection.execute(row.values(awaits_line_since=since, checked_at=now))
+    connection.execute(row.values(awaits_line_since=since, awaits_sellers=has_line, checked_at=now))
 
 
 def mark_ended(connection: Connection, dispute_key: UUID, *, now: datetime) -> None:

@@ -371,7 +371,7 @@ def _refuse_overtaken(
     if data.refunds or not (event.is_replayed and event.message):
         return None
     signed_at = datetime.fromtimestamp(event.message.timestamp, UTC)
-    if case_store.has_later_notice(work.connection, dispute.dispute_key, than=signed_at):
+    if case_store.is_frozen_again(work.connection, dispute.dispute_key, resolved_at=signed_at):
         return Refused(Reason.ALREADY_RESOLVED, "dispute_id: a later notice of its case has frozen it again")
     return None
 

@@ -24,7 +24,7 @@ from ledger.card_cases import (
     match_declared,
     match_lines,
 )
-from ledger.card_outlook import Outlook, find_fully_charged_sellers
+from ledger.card_outlook import Outlook, find_fully_charged_sellers, is_loss_shared
 from ledger.card_totals import Totals, find_deductions
 from ledger.ids import SellerId
 from ledger.money import share_out
@@ -174,6 +174,23 @@ def find_freezing(totals: Totals, outlook: Outlook, refunded_minor: Mapping[Sell
     ]
 
 
+def find_unnamed(totals: Totals, outlook: Outlook, refunded_minor: Mapping[SellerId, int]) -> list[Case]:
+    """
+    Return the lost and refunded cases of which a part is neither declared, nor named, nor assigned.
+
+    They freeze all held money even after their line: of a cart of A 60.00 and B 40.00, a chargeback of B's
+    item would otherwise leave A with 36.00. The arguments are as for `find_freezing`.
+    """
+    undeclared, _ = _find_undeclared(totals, refunded_minor)
+    final = [case for case in totals.cases if case.is_final_loss]
+    cases = [structs.replace(case, amount_minor=undeclared[case.case_id]) for case in final]
+    unassigned = deduct_assignments(cases, outlook.assigned_minor)
+    unnamed_ids = {case.case_id for case in unassigned if case.amount_minor > case.named_minor}
+    if not (unnamed_ids and is_loss_shared(totals, outlook)):
+        return []
+    return [case for case in final if case.case_id in unnamed_ids]
+
+
 def _find_lacking_lines(
     totals: Totals, outlook: Outlook, refunded_minor: Mapping[SellerId, int]
 ) -> list[Case]:
@@ -195,8 +212,7 @@ def _find_lacking_lines(
     return [
         case
         for case in list_standing(totals.cases)
-        if case.outcome in {CaseOutcome.LOST, CaseOutcome.REFUNDED}
-        and case.case_id in (lacking_named_ids if case.shares else lacking_unnamed_ids)
+        if case.is_final_loss and case.case_id in (lacking_named_ids if case.shares else lacking_unnamed_ids)
     ]
 
 

@@ -3,11 +3,12 @@ Freeze and unfreeze the held money of a card order's cases.
 
 A freeze is a dispute that Holdfast opens and resolves itself, so releases, lists and alerts treat it like any
 other. A case gets a new one whenever it must freeze other holds. If its shop or operators resolve it, the
-case freezes nothing until its next notice.
+case freezes nothing until its next notice, and a lost or refunded one never again for lack of sellers.
 """
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Literal
 from uuid import UUID
 
@@ -15,19 +16,27 @@ from msgspec import structs
 from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
-from ledger.card_cases import Case, CaseOutcome
+from infra.postgres.deployment import Gate
+from ledger.card_cases import Case
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState, HoldState
 from schemas.outgoing import DisputeAccepted
 from workers.escrow.card_orders.store import Loss
+from workers.escrow.card_orders.unnamed_losses import find_exempt_cases
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.case_store import CaseFreeze
 from workers.escrow.disputes.decisions import ProtectedHold
 from workers.escrow.disputes.freezing import freeze_holds, unfreeze_holds
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import write_refunded
-from workers.escrow.notices.decisions import Notice, decide_cases, find_exposed_sellers, find_freezing
+from workers.escrow.notices.decisions import (
+    Notice,
+    decide_cases,
+    find_exposed_sellers,
+    find_freezing,
+    find_unnamed,
+)
 from workers.payment.settlements.store import find_orders, find_outlooks
 
 _ENDED = frozenset({HoldState.RELEASED, HoldState.CANCELLED})
@@ -36,21 +45,35 @@ _ID_PREFIX = 55
 _ID_SUFFIX = 8
 
 
+@dataclass(slots=True)
+class _Freezing:
+    """The cases of an order that freeze, and their sellers, by case id."""
+
+    cases: dict[str, Case] = field(default_factory=dict)
+    sellers: dict[str, set[SellerId]] = field(default_factory=lambda: defaultdict(set))
+    # The ids of those that would freeze even if they named sellers.
+    unsettled_ids: set[str] = field(default_factory=set)
+    # The ids of those that lack sellers, by all notices that the shop has sent.
+    unnamed_ids: set[str] = field(default_factory=set)
+
+
 def update_freezes(
     work: UnitOfWork, order: store.DisputedOrder, notices: Sequence[Notice], losses: Mapping[str, Loss]
-) -> None:
-    """Bring the freezes of a locked order in line with its notices and its losses."""
+) -> set[str]:
+    """Update a locked order's freezes from its notices and losses; return the cases that lack sellers."""
     connection = work.connection
     working_set = WorkingSet(
         disputes={}, orders={}, holds=store.lock_holds_of(connection, [order.payment_id]), known_refunds={}
     )
     # An emptied hold counts: a reversal, or a refund's cancellation, fills it again.
     holds = [hold for hold in working_set.holds_of(order) if hold.state not in _ENDED]
-    freezing, sellers = _find_freezing(connection, order, working_set.holds_of(order), notices, losses)
-    freezes = case_store.find_freezes(connection, order)
+    freezes = case_store.find_freezes(connection, order.shop_id, order.order_id)
+    freezing = _find_freezing(
+        connection, order, working_set.holds_of(order), notices, losses, freezes=freezes
+    )
     ended: list[CaseFreeze] = []
     for case_id, last in {notice.case_id: notice for notice in notices}.items():
-        wanted = [hold for hold in holds if hold.seller_id in sellers[case_id]]
+        wanted = [hold for hold in holds if hold.seller_id in freezing.sellers[case_id]]
         case_freezes = [freeze for freeze in freezes if freeze.case_id == case_id]
         current = next((freeze for freeze in case_freezes if freeze.is_open), None)
         dispute_key = current.dispute_key if current else None
@@ -63,16 +86,17 @@ def update_freezes(
         )
         if wanted and not dispute_key and not is_overruled:
             dispute_key = _open(work, working_set, order, last, wanted, number=len(case_freezes))
-        awaits_line = case_id in freezing and freezing[case_id].outcome is not CaseOutcome.OPEN
-        if dispute_key and awaits_line:
+        if dispute_key and freezing.cases[case_id].is_final_loss:
             since = (current and current.awaits_line_since) or work.now
-            case_store.mark_awaiting_line(connection, dispute_key, since=since, now=work.now)
+            has_line = case_id not in freezing.unsettled_ids
+            case_store.mark_awaiting(connection, dispute_key, has_line=has_line, since=since, now=work.now)
     # Last, so that a hold which passes from one freeze to another stays frozen.
     for freeze in ended:
         case_store.mark_ended(connection, freeze.dispute_key, now=work.now)
         unfreeze_holds(work, working_set, order, freeze.dispute_key, freeze.dispute_id)
         _emit_change(work, order, freeze.dispute_id, "resolved")
     write_refunded(connection, list(working_set.changed.values()))
+    return freezing.unnamed_ids
 
 
 def _find_freezing(
@@ -81,8 +105,10 @@ def _find_freezing(
     holds: Collection[ProtectedHold],
     notices: Sequence[Notice],
     losses: Mapping[str, Loss],
-) -> tuple[dict[str, Case], dict[str, set[SellerId]]]:
-    """Return the cases that freeze, and their sellers, by id. A notice that waits can only add to them."""
+    *,
+    freezes: Collection[CaseFreeze],
+) -> _Freezing:
+    """Return the cases that freeze. A notice that waits can only add to them."""
     cards = find_orders(connection, [order.payment_id])
     card = cards[order.payment_id]
     outlook = find_outlooks(connection, cards)[order.payment_id]
@@ -93,17 +119,26 @@ def _find_freezing(
     }
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
     replaced = {id_: loss.standing_shares for id_, loss in losses.items() if loss.is_assigned_or_withdrawn}
-    freezing: dict[str, Case] = {}
-    sellers: dict[str, set[SellerId]] = defaultdict(set)
+    exempt_ids = find_exempt_cases(losses, freezes)
+    # An older worker would end a freeze that has its line.
+    asks_for_sellers = Gate.RELEASE_0_13.is_open(connection)
+    freezing = _Freezing()
     for counted in (notices, [notice for notice in notices if notice.is_applied]):
         cases = [
             structs.replace(case, shares=()) if case.case_id in replaced else case
             for case in decide_cases(counted, splits, order.currency)
         ]
-        for case in find_freezing(card.with_cases(cases), outlook, refunded):
-            freezing[case.case_id] = case
-            sellers[case.case_id] |= find_exposed_sellers(case, splits, replaced.get(case.case_id))
-    return freezing, sellers
+        totals = card.with_cases(cases)
+        unsettled = find_freezing(totals, outlook, refunded)
+        unnamed = find_unnamed(totals, outlook, refunded) if asks_for_sellers else []
+        unnamed = [case for case in unnamed if case.case_id not in exempt_ids]
+        freezing.unsettled_ids.update(case.case_id for case in unsettled)
+        if counted is notices:
+            freezing.unnamed_ids.update(case.case_id for case in unnamed)
+        for case in (*unsettled, *unnamed):
+            freezing.cases[case.case_id] = case
+            freezing.sellers[case.case_id] |= find_exposed_sellers(case, splits, replaced.get(case.case_id))
+    return freezing
 
 
 def _open(

@@ -25,6 +25,7 @@ from schemas.reasons import Reason
 from workers.business_keys import OrderKey
 from workers.escrow.card_orders import store as loss_store
 from workers.escrow.card_orders.rebooking import rebook_orders
+from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.disputes import case_store
 from workers.escrow.disputes import store as dispute_store
 from workers.escrow.disputes.decisions import ProtectedHold
@@ -41,6 +42,7 @@ from workers.escrow.notices.freezes import update_freezes
 from workers.messages import UpdateCases
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.store import EventKey, find_card_order
+from workers.payment.settlements.store import find_orders
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events, refuse_keeping_key
 
@@ -142,7 +144,11 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
             work, [order_cases.order for order_cases in cases.values() if order_cases.write_cases()]
         )
         for order_cases in cases.values():
-            update_freezes(work, order_cases.order, order_cases.notices, order_cases.losses)
+            order_cases.update_freezes()
+        # An order without a loss has nothing to list, and its reversal has unlisted it.
+        reduced_ids = [order.payment_id for order in orders.values() if order.is_reduced_card]
+        if reduced_ids:
+            update_unnamed_losses(work, find_orders(connection, reduced_ids).values())
     return cases
 
 
@@ -164,7 +170,8 @@ class _OrderCases:
             store.mark_applied(connection, order, now=work.now)
         self.losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
         # A suspended shop's case has only its freeze.
-        known_ids = {freeze.case_id for freeze in case_store.find_freezes(connection, order)}
+        freezes = case_store.find_freezes(connection, order.shop_id, order.order_id)
+        known_ids = {freeze.case_id for freeze in freezes}
         known_ids.update(id_ for id_, loss in self.losses.items() if loss.case)
         other_ids = {id_ for id_, loss in self.losses.items() if loss.case is None}
         other_ids.update(case_store.find_shop_dispute_ids(connection, order))
@@ -172,6 +179,7 @@ class _OrderCases:
         new_ids = {notice.case_id for notice in notices} - known_ids
         self._ignored_ids = {id_ for id_ in new_ids if began_with_other_events(id_, other_ids)}
         self.notices = [notice for notice in notices if notice.case_id not in self._ignored_ids]
+        self._unnamed_ids: set[str] = set()
 
     def write_cases(self) -> bool:
         """Store the cases that follow from an active shop's notices; return whether one has changed."""
@@ -186,10 +194,17 @@ class _OrderCases:
             if case.case_id not in self.losses or self.losses[case.case_id].case != case
         ]
         for case in changed:
-            loss_store.write_case(work.connection, order.shop_id, order.order_id, case)
+            known = self.losses.get(case.case_id)
+            asks = (
+                known.asks_for_sellers if known and known.case else Gate.RELEASE_0_13.is_open(work.connection)
+            )
+            loss_store.write_case(work.connection, order.shop_id, order.order_id, case, asks_for_sellers=asks)
         if changed:
             loss_store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)
         return bool(changed)
+
+    def update_freezes(self) -> None:
+        self._unnamed_ids = update_freezes(self._work, self.order, self.notices, self.losses)
 
     def find_warning(self, data: NoticeReported) -> str | None:
         """Return what a shop would not expect of its accepted notice."""
@@ -203,6 +218,8 @@ class _OrderCases:
         if data.shares and (problem := self._check_shares(data)):
             warnings.append(f"shares: {problem}")
         loss = self.losses.get(data.case_id)
+        if data.case_id in self._unnamed_ids:
+            warnings.append(_describe_unnamed(loss))
         if data.outcome in {CaseOutcome.WON, CaseOutcome.FAILED} and loss and loss.standing_shares:
             warnings.append(
                 "outcome: the `loss.assigned` with this id stands until you send `loss.withdrawn`"
@@ -227,6 +244,16 @@ class _OrderCases:
                 " with the case's id, or that seller may bear another refund too"
             )
         return None
+
+
+def _describe_unnamed(loss: loss_store.Loss | None) -> str:
+    remedy = "Send the notice again with `shares` for its whole amount"
+    if loss and loss.is_assigned_or_withdrawn:
+        remedy = "Send `loss.assigned` for the rest, under a new `loss_id`"
+    return (
+        "shares: all or part of this loss names no seller, so all sellers bear that, and their held money"
+        f" stays frozen. {remedy}, or accept the division by resolving the case's freeze without refunds"
+    )
 
 
 def _proportions(shares: Mapping[SellerId, int]) -> dict[SellerId, Fraction]:

@@ -37,6 +37,7 @@ from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page
 from workers.query.operators.by_hand import PaymentsToTake, find_payments_to_take
 from workers.query.records.disputes import has_deduction_sql, lacks_line_sql
+from workers.query.records.unnamed_losses import OPEN_UNNAMED_LOSSES
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
 from workers.shops.bank_files.awaited_debits import sum_awaited_debits
 
@@ -67,6 +68,7 @@ class TaskKind(StrEnum):
     FAILED_REFUNDS = "failed_refunds"
     CARD_REFUNDS = "card_refunds"
     WON_DISPUTES = "won_disputes"
+    UNNAMED_LOSSES = "unnamed_losses"
     DEPOSITS = "deposits"
     SETTLEMENTS = "settlements"
     SUSPENSE = "suspense"
@@ -326,7 +328,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         shop="shop_id",
         id="order_id",
         detail=f"""'card case ' || case_id || ', frozen as ' || dispute_id
-            || CASE WHEN {has_deduction_sql("d")}
+            || CASE WHEN awaits_sellers THEN '; it names no seller' WHEN {has_deduction_sql("d")}
                THEN '; the booked lines do not cover it' ELSE '; no line is booked' END""",
         variant="'freeze'",
         target=_object(shop="shop_id", dispute="dispute_id"),
@@ -344,6 +346,18 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         currency="t.currency",
         detail="'dispute ' || refund_id || ': ' || provider || ' reversed its chargeback, line ' || line_id",
         target=_REFUND,
+    ),
+    TaskKind.UNNAMED_LOSSES: _cases(
+        OPEN_UNNAMED_LOSSES,
+        "u.listed_at",
+        "u.payment_id",
+        what="'order'",
+        shop="p.shop_id",
+        id="p.order_id",
+        amount="u.amount_minor",
+        currency="p.currency",
+        detail="coalesce('card case ' || u.case_id, 'no notice has reported it')",
+        target=_object(shop="p.shop_id", order="p.order_id", loss="u.case_id"),
     ),
     TaskKind.SETTLEMENTS: _cases(
         """(SELECT settlement_key, count(*) AS lines, sum(gross_minor) AS gross_minor FROM settlement_lines

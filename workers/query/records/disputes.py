@@ -21,9 +21,15 @@ _IS_OVERDUE: Final = "(d.state = 'open' AND d.opened_at < now() - make_interval(
 _DISPUTED: Final = "FROM dispute_holds JOIN holds AS h USING (hold_id) WHERE dispute_key = d.dispute_key"
 
 
+def awaits_sellers_sql(dispute: str) -> str:
+    """A freeze has its case's line, and waits for the shop to name the sellers."""
+    return f"({dispute}.state = 'open' AND {dispute}.awaits_sellers IS TRUE)"
+
+
 def has_deduction_sql(dispute: str) -> str:
     """A freeze awaits a line although its order has a booked refund or chargeback."""
-    return f"""({dispute}.state = 'open' AND {dispute}.awaits_line_since IS NOT NULL AND EXISTS (
+    return f"""({dispute}.state = 'open' AND {dispute}.awaits_line_since IS NOT NULL
+        AND {dispute}.awaits_sellers IS NOT TRUE AND EXISTS (
         SELECT FROM payments AS paid JOIN settlement_lines AS line
             ON (line.provider, line.order_reference) = (paid.provider, paid.provider_reference)
         WHERE (paid.shop_id, paid.order_id) = ({dispute}.shop_id, {dispute}.order_id)
@@ -34,7 +40,7 @@ _RECORDS: Final = text(f"""
     SELECT d.dispute_key, d.opened_at, d.shop_id, d.dispute_id, d.order_id, d.state, d.complaint, d.reason,
            d.resolved_at, {_IS_OVERDUE} IS TRUE AS is_overdue, d.case_id,
            CASE WHEN d.state = 'open' THEN d.awaits_line_since END AS awaits_line_since,
-           {has_deduction_sql("d")} AS has_deduction,
+           {has_deduction_sql("d")} AS has_deduction, {awaits_sellers_sql("d")} AS awaits_sellers,
            ARRAY(SELECT h.seller_id {_DISPUTED} ORDER BY 1) AS seller_ids,
            (SELECT coalesce(jsonb_object_agg(h.seller_id, {left_of_hold_sql("h")}), '{{}}') {_DISPUTED}
             AND h.state = 'frozen' AND d.state = 'open' AND {left_of_hold_sql("h")} > 0) AS frozen,
@@ -66,6 +72,7 @@ class Dispute:
     awaits_line_since: datetime | None
     # It awaits a line although the order has a booked refund or chargeback.
     has_deduction: bool
+    awaits_sellers: bool
     seller_ids: Sequence[SellerId]
     frozen: Mapping[SellerId, int]
     currency: str | None
@@ -80,7 +87,7 @@ class Dispute:
 
 
 def lacks_line_sql(dispute: str) -> str:
-    """The freeze of a lost or refunded card case has waited 14 days for booked lines that cover it."""
+    """The freeze of a lost or refunded card case has waited 14 days for its line or its sellers."""
     since = f"{dispute}.awaits_line_since"
     return f"({dispute}.state = 'open' AND {since} < statement_timestamp() - interval '14 days')"
 

@@ -18,14 +18,14 @@ from infra.postgres.lookups import FENCE
 from ledger.card_cases import Case, CaseKind, CaseOutcome
 from workers.query.listing.filters import by_ids_sql
 from workers.query.records.cases import find_cases
-from workers.query.records.disputes import has_deduction_sql
+from workers.query.records.disputes import awaits_sellers_sql, has_deduction_sql
 
 _FREEZES: Final = text(f"""
     SELECT h.hold_id, h.payment_id, freezing.*
     FROM {by_ids_sql("holds", "h", "hold_id")}
     CROSS JOIN LATERAL (
         SELECT d.dispute_id, d.case_id, d.awaits_line_since IS NOT NULL AS awaits_line,
-               {has_deduction_sql("d")} AS has_deduction
+               {has_deduction_sql("d")} AS has_deduction, {awaits_sellers_sql("d")} AS awaits_sellers
         FROM disputes AS d JOIN dispute_holds AS named USING (dispute_key)
         WHERE (d.shop_id, d.order_id) = (h.shop_id, h.order_id) AND d.state = 'open'
           AND named.hold_id = h.hold_id
@@ -51,10 +51,12 @@ class Freeze:
     dispute_id: str
     cause: FreezeCause
     case_id: str | None
-    # Its case is lost or refunded, and the booked lines of the provider's reports do not cover it.
+    # Its case is lost or refunded, and lacks its line in the provider's reports, or its sellers.
     awaits_line: bool
     # It awaits a line although the order has a booked refund or chargeback.
     has_deduction: bool
+    # It lacks only its sellers.
+    awaits_sellers: bool
 
 
 def find_freezes(connection: Connection, hold_ids: Collection[UUID]) -> dict[UUID, list[Freeze]]:
@@ -70,6 +72,7 @@ def find_freezes(connection: Connection, hold_ids: Collection[UUID]) -> dict[UUI
             case_id=row.case_id,
             awaits_line=row.awaits_line,
             has_deduction=row.has_deduction,
+            awaits_sellers=row.awaits_sellers,
         )
         freezes[row.hold_id].append(freeze)
     return dict(freezes)

@@ -39,7 +39,7 @@ from ledger.postings import PostingKind
 from ledger.references import comparable
 from ledger.states import PaymentState
 from workers.escrow.holds.release_conditions_store import period_start_sql
-from workers.query.records.disputes import has_deduction_sql
+from workers.query.records.disputes import awaits_sellers_sql, has_deduction_sql
 from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTENT
 from workers.query.records.status import find_order_statuses
 from workers.query.trace.bank_trail import find_files
@@ -55,6 +55,7 @@ _OPTIONAL: Final = frozenset(
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
     | {"requires_delivery", "missed_deadline"}
     | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case", "has_deduction"}
+    | {"awaits_sellers"}
 )
 
 _PAYMENTS: Final = f"""
@@ -155,7 +156,8 @@ _LOSSES: Final = """
 _DISPUTES: Final = f"""
     SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at, case_id,
            awaits_line_since, nullif(resolution_hash = '', false) AS ended_by_case,
-           nullif({has_deduction_sql("disputes")}, false) AS has_deduction
+           nullif({has_deduction_sql("disputes")}, false) AS has_deduction,
+           nullif({awaits_sellers_sql("disputes")}, false) AS awaits_sellers
     FROM disputes WHERE shop_id = :shop AND order_id = :order ORDER BY opened_at
 """
 _REFUNDS: Final = """

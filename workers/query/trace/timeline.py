@@ -74,6 +74,8 @@ def _explain_freeze(freeze: Freeze) -> str:
     if freeze.cause is FreezeCause.DISPUTE:
         return WAITS[Why.DISPUTED]
     case = f"{_CARD_CASES[freeze.cause]} {freeze.case_id}"
+    if freeze.awaits_sellers:
+        return f"the shop has not said whose item {case} concerns"
     if freeze.has_deduction:
         return f"the order's booked lines do not cover {case}"
     if freeze.awaits_line:

@@ -83,3 +83,39 @@ def test_overdue_card_freeze_has_a_button_to_end_it(office, ada):
     page = ada.read("/todo?kind=disputes")
     assert "card refund c1, frozen as c1~" in page
     assert "End the freeze" in page
+
+
+def cart_with_a_chargeback(office, *, is_released):
+    shop = CardShop(office.harness, currency="EUR")
+    shop.deposit(100_00)
+    order = shop.order(splits={"a": 60_00, "b": 40_00})
+    shop.settle(line("payment", order))
+    if is_released:
+        shop.release(order)
+    shop.settle(line("chargeback", order, -40_00))
+    shop.notify(order, "dp_1", "dispute lost", 40_00)
+    return shop, order
+
+
+def test_freeze_that_lacks_only_its_seller_says_so_and_becomes_overdue(office, ada):
+    shop, order = cart_with_a_chargeback(office, is_released=False)
+    page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    assert "the shop has not said whose item lost card dispute dp_1 concerns" in page
+    assert "Ends when the shop names the sellers" in page
+    assert "Ends when the shop names the sellers" in ada.read(f"/disputes?shop={shop.id}")
+    office.harness.execute(
+        "UPDATE disputes SET awaits_line_since = now() - interval '15 days' WHERE shop_id = :shop",
+        shop=shop.id,
+    )
+    assert "it names no seller" in ada.read("/todo?kind=card_refunds")
+
+
+def test_one_operator_dismisses_a_loss_that_names_no_seller(office, ada):
+    shop, order = cart_with_a_chargeback(office, is_released=True)
+    assert "Find out whose card losses these are" in ada.read("/")
+    listed = ada.get("/todo?kind=unnamed_losses")
+    assert f"{order['order_id']} card case dp_1 40.00 EUR Assign Dismiss" in text_of(listed)
+    done = ada.run(f"/actions/loss-dismiss?shop={shop.id}", order=order["order_id"], why="lost parcel")
+    assert "keep sharing its loss of 40.00 EUR" in text_of(done)
+    assert order["order_id"] not in ada.read("/todo?kind=unnamed_losses")
+    assert [shop.has("a"), shop.has("b")] == [36_00, 24_00]

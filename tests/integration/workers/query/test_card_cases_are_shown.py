@@ -94,6 +94,31 @@ def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(cli, sh
     assert overdue(shop) == 0
 
 
+def test_freeze_of_a_loss_that_names_no_seller_is_explained_and_becomes_overdue(cli, shop):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order), line("chargeback", order, -4_000))
+    shop.notify(order, "dp_1", "dispute lost", 4_000)
+    assert "names no seller" in cli("dispute", "list", "--shop", shop.id).out
+    assert "has not said whose item" in cli("trace", "--shop", shop.id, "--case", "dp_1").out
+    age(shop, 15)
+    assert overdue(shop) == 1
+    shop.notify(order, "dp_1", "dispute lost", 4_000, shares={"b": 4_000})
+    assert overdue(shop) == 0
+
+
+def test_loss_without_a_case_is_listed_until_it_is_dismissed(cli, shop):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order), line("chargeback", order, -4_000))
+    [loss] = cli("loss", "list", "--shop", shop.id, "--json").json
+    assert loss["order"] == order["order_id"]
+    assert loss["amount"] == 4_000
+    assert "40.00" in cli("loss", "list", "--shop", shop.id).out
+    dismiss = ("loss", "dismiss", shop.id, order["order_id"], "--why", "lost parcel", "--operator", "ada")
+    assert cli(*dismiss).exit_code == 0
+    assert cli("loss", "list", "--shop", shop.id, "--json").json == []
+    assert "no listed loss" in cli(*dismiss).err
+
+
 def test_trace_and_lists_show_a_freeze_before_the_settlement_arrives(cli, shop):
     order = shop.order(splits=CART)
     shop.notify(order, "re_1", "refund refunded", 6_000, shares=A)

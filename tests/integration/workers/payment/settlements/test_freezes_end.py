@@ -66,6 +66,10 @@ class Cart:
     def assign(self, case_id, shares):
         self.shop.assign(self.order, case_id, shares)
 
+    def let_all_share(self):
+        [freeze_id] = self.freezes
+        send(self.shop, "dispute.resolved", dispute_id=freeze_id, refunds=[])
+
     def play(self, steps):
         for name, *arguments in steps:
             getattr(self, name)(*arguments)
@@ -128,8 +132,8 @@ HISTORIES = {
         [1_800, 3_600],
     ),
     "a part of an unnamed dispute is returned": (
-        [chargeback(4_000)],
-        [lost(4_000), reversal(50)],
+        [lost(4_000)],
+        [chargeback(4_000), ("let_all_share",), reversal(50)],
         [3_630, 2_420],
         [3_267, 2_178],
     ),

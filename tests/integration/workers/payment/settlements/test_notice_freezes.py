@@ -147,7 +147,7 @@ def test_refund_notice_freezes_only_until_the_shop_requests_that_refund(shop, or
 
 
 def test_the_overdue_scan_ends_a_freeze_whose_command_was_lost(shop, order, monkeypatch):
-    shop.notify(order, "r", "refund refunded", 3_000)
+    shop.notify(order, "r", "refund refunded", 3_000, shares={"a": 1_800, "b": 1_200})
     with monkeypatch.context() as lost:
         lost.setattr("tests.workflow_support.harness.update_cases", lambda *_: None)
         shop.settle(line("refund", order, -3_000))
@@ -302,10 +302,10 @@ def test_disputes_unassigned_part_is_shared_only_if_its_notice_preceded_the_assi
         shop.notify(order, "x", "dispute open", 3_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "x", "dispute lost", 3_000, minute=1)
-    assert bool(answer(shop).get("warning")) is not is_notice_first
+    assert ("names no seller" if is_notice_first else "began with") in answer(shop)["warning"]
     shop.notify(order, "y", "dispute ended", 3_000, shares={"b": 3_000})
     shop.settle(line("chargeback", order, -6_000))
-    assert frozen(shop) == ""
+    assert frozen(shop) == ("ab" if is_notice_first else "")
     assert has(shop) == left
 
 
@@ -440,6 +440,8 @@ def test_refund_entry_does_not_unfreeze_a_seller_it_does_not_charge(shop, order)
     shop.release(order)
     assert of(shop, "a") == {"held": 6_000}
     shop.settle(line("refund", order, -4_000))
+    assert of(shop, "a") == {"held": 2_000}
+    shop.notify(order, "r1", "refund refunded", 4_000, shares={"a": 4_000})
     assert of(shop, "a") == {"available": 1_800}
     assert has(shop) == [1_800, 0]
 

@@ -8,7 +8,7 @@ import pytest
 from tests.integration.workers.payment.settlements.card_support import SIGNS, payable, scan, sellers_of
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, notice_reported
-from tests.workflow_support.events import fresh, order_paid, refund_requested
+from tests.workflow_support.events import dispute_resolved, fresh, order_paid, refund_requested
 
 ONE = {"a": 10_000}
 SMALL = {"a": 4_000}
@@ -205,6 +205,15 @@ STORIES = {
 }
 
 
+# The stories with a loss that names nobody. Their shop lets all sellers share it.
+SHARED = [
+    STORIES["nobody is named"],
+    STORIES["a won dispute attracts no refund"],
+    STORIES["a failed refund attracts no dispute"],
+    STORIES["an own refund names its seller"],
+]
+
+
 def draw_story(chance):
     """Return a story of the cart with random cases, and its end by plain arithmetic."""
     facts = [PAID]
@@ -289,6 +298,14 @@ def play(shop, runs):
         scan(shop)
 
 
+def resolve_freezes(shop, orders):
+    query = (
+        "SELECT dispute_id FROM disputes WHERE shop_id = :shop AND state = 'open' AND order_id = ANY(:ids)"
+    )
+    freezes = shop.harness.execute(query, shop=shop.id, ids=[order["order_id"] for order in orders])
+    shop.harness.send_buyer_requests(*(dispute_resolved(shop.id, freeze.dispute_id) for freeze in freezes))
+
+
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("histories", [2, pytest.param(20, marks=pytest.mark.release)])
 def test_sellers_final_balances_do_not_depend_on_the_order_of_notices(new_shop, histories):
@@ -303,6 +320,7 @@ def test_sellers_final_balances_do_not_depend_on_the_order_of_notices(new_shop, 
         order = shop.order_data(sum(splits.values()), splits=named(id_, splits), **id_)
         runs.append((story, order, draw_history(facts, chance)))
     play(shop, runs)
+    resolve_freezes(shop, [order for story, order, _ in runs if story in SHARED])
 
     assert [
         event.data for event in shop.harness.emitted if event.shop == shop.id and "rejected" in event.type
