@@ -36,7 +36,7 @@ class Subject:
     facts: Pairs = field(default_factory=list)
     # The currency of the form's amounts, if a record determines it.
     currency: str = ""
-    # The sellers who can refund, each with a label.
+    # The sellers who can refund or bear a loss, each with a label.
     sellers: Pairs = field(default_factory=list)
     # The accounts that a shop can be paid to, each with a label.
     destinations: Pairs = field(default_factory=list)
@@ -61,6 +61,11 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
             subject.sellers.append((hold.seller_id, f"{hold.seller_id}, who holds {held}"))
     else:
         subject.facts += _refund(connection, shop, values)
+    if command == "loss assign":
+        for split in form_figures.find_splits(connection, shop, values.get("order", "")):
+            subject.currency = split.currency
+            price = money(split.amount_minor, split.currency)
+            subject.sellers.append((split.seller_id, f"{split.seller_id}, whose part is {price}"))
     if command == "bank account assign":
         bank = values.get("bank", "")
         account = values.get("account", "")

@@ -301,7 +301,7 @@ class AssignLoss(_LossCommand):
     policy = Policy("loss assign", Approval.TWO, "assigning a loss")
     example = "acme dp_1 --order o-1 --part 's-1=60.00 EUR' --why 'ticket 4711'"
     button = "assign the loss"
-    form = Form("Assign a card order's loss")
+    form = Form("Assign a card order's loss", labels={"loss": "Case", "parts": "Take"})
 
     parts: Annotated[
         fields.Parts,

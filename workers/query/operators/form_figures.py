@@ -24,6 +24,21 @@ def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[st
     return {currency: int(total) for currency, total in connection.execute(query)} if order_ids else {}
 
 
+class Split(NamedTuple):
+    seller_id: str
+    currency: str
+    amount_minor: int
+
+
+def find_splits(connection: Connection, shop_id: ShopId, order_id: str) -> list[Split]:
+    query = (
+        select(*holds.c["seller_id", "currency", "amount_minor"])
+        .join_from(payments, holds, holds.c.payment_id == payments.c.payment_id)
+        .where(payments.c.shop_id == shop_id, payments.c.order_id == order_id)
+    )
+    return [Split(**row._asdict()) for row in connection.execute(query.order_by(holds.c.seller_id))]
+
+
 class DisputedHold(NamedTuple):
     order_id: str
     complaint: str

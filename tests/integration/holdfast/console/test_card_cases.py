@@ -1,5 +1,7 @@
 """An order's page shows its card cases, and does not present a card refund as a buyer's dispute."""
 
+import re
+
 import pytest
 
 from tests.integration.holdfast.console.office import download, text_of
@@ -119,3 +121,14 @@ def test_one_operator_dismisses_a_loss_that_names_no_seller(office, ada):
     assert "keep sharing its loss of 40.00 EUR" in text_of(done)
     assert order["order_id"] not in ada.read("/todo?kind=unnamed_losses")
     assert [shop.has("a"), shop.has("b")] == [36_00, 24_00]
+
+
+def test_two_operators_assign_a_loss_that_names_no_seller(office, ada, ben):
+    shop, order = cart_with_a_chargeback(office, is_released=True)
+    path = f"/actions/loss-assign?shop={shop.id}&order={order['order_id']}&loss=dp_1"
+    part_of_b = re.search(r'Take from b, [^<]+<input name="([^"]+)"', ada.get(path).text)[1]
+    form = {"order": order["order_id"], "loss": "dp_1", part_of_b: "40.00", "why": "the shop has named b"}
+    proposal = ada.run(path, **form)
+    ben.approve(proposal.url.params["id"], office.ben.password)
+    assert [shop.has("a"), shop.has("b")] == [60_00, 0]
+    assert order["order_id"] not in ada.read("/todo?kind=unnamed_losses")
