@@ -151,7 +151,7 @@ test-guides: ## run the examples in PHP, Java and Go against a whole system; ins
 	@$(set_up) guides
 	$(bin)/pytest --suite guides
 
-test-upgrade: ## manual: upgrade installations of seven releases from 0.4.0 to 0.11.0 with unfinished work, and roll the last two back
+test-upgrade: ## manual: upgrade installations of eight releases from 0.4.0 to 0.12.0 with unfinished work, and roll the last three back
 	@$(set_up) dev
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 

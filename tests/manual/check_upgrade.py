@@ -1,7 +1,7 @@
 """
 Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
-The last two upgrades are also rolled back by docs/operate/roll-back.md, and repeated after more trade. The
+The last three upgrades are also rolled back by docs/operate/roll-back.md, and repeated after more trade. The
 pages' commands run in a shell, where stand-ins record the calls of `systemctl`. A process then starts from
 the environment that its unit names.
 
@@ -54,9 +54,9 @@ OLD_RELEASES = {
     "0.9.0": ("0c71d3bd", "requirements/production.lock"),
     "0.10.1": ("0d7696c6", "requirements/production.lock"),
     "0.11.0": ("f8f753bd", "requirements/production.lock"),
+    "0.12.0": ("e79a9680", "requirements/production.lock"),
 }
-# The last two releases.
-ROLLED_BACK = {"0.10.1", "0.11.0"}
+ROLLED_BACK = {"0.10.1", "0.11.0", "0.12.0"}
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
 WEB = ("api", "sellers", "console", "webhooks", "exporter")
