@@ -562,6 +562,17 @@ CREATE FUNCTION public.order_funding(of_payment uuid) RETURNS TABLE(method text,
     ) AS matches
 $$;
 
+CREATE FUNCTION public.pause_for_debit(because text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    BEGIN
+        INSERT INTO payout_pauses (shop_id, paused_by, reason)
+        VALUES ('*', 'holdfast', because) ON CONFLICT (shop_id) DO NOTHING;
+        RETURN FOUND;
+    END
+    $$;
+
 CREATE FUNCTION public.pause_payouts(of_shop text, said text, because text) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'public', 'pg_temp'
@@ -890,6 +901,14 @@ CREATE TABLE connector.calendars (
     by_hand jsonb
 );
 
+CREATE TABLE connector.debited_ids (
+    debited_id text NOT NULL,
+    file text NOT NULL,
+    found_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    ended_unsent_file boolean DEFAULT false NOT NULL,
+    paused_at timestamp with time zone
+);
+
 CREATE TABLE connector.extracts (
     file text NOT NULL,
     "position" integer NOT NULL,
@@ -1062,6 +1081,7 @@ CREATE TABLE connector.payment_files (
     left_out_at timestamp with time zone,
     is_resolved_in_out boolean DEFAULT false NOT NULL,
     taken_by text,
+    checked_through_seq bigint,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 
@@ -3588,6 +3608,9 @@ ALTER TABLE ONLY connector.breakdowns
 ALTER TABLE ONLY connector.calendars
     ADD CONSTRAINT calendars_pkey PRIMARY KEY (bank_id);
 
+ALTER TABLE ONLY connector.debited_ids
+    ADD CONSTRAINT debited_ids_pkey PRIMARY KEY (debited_id);
+
 ALTER TABLE ONLY connector.extracts
     ADD CONSTRAINT extracts_pkey PRIMARY KEY (file, "position");
 
@@ -4012,6 +4035,8 @@ CREATE INDEX breakdowns_message_idx ON connector.breakdowns USING btree (message
 CREATE INDEX breakdowns_read_idx ON connector.breakdowns USING btree (read_at);
 
 CREATE INDEX breakdowns_reference_idx ON connector.breakdowns USING btree (servicer_reference);
+
+CREATE INDEX debited_ids_open_idx ON connector.debited_ids USING btree (found_at) WHERE (paused_at IS NULL);
 
 CREATE INDEX extracts_account_idx ON connector.extracts USING btree (account, last_day);
 

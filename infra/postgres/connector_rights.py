@@ -6,6 +6,7 @@ from typing import Final
 DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
     "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {role}",
+    "GRANT UPDATE (checked_through_seq) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, is_cancelled, changed_at) ON connector.transfers TO {role}",
     "GRANT INSERT (message_id, end_to_end_ids, statement_line) ON connector.payment_decisions TO {role}",
     "GRANT UPDATE (reviewed_at) ON connector.payee_mismatches TO {role}",
@@ -59,6 +60,7 @@ CONNECTOR: Final = (
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
     "GRANT EXECUTE ON FUNCTION note_file_taken TO {bank}",
+    "GRANT EXECUTE ON FUNCTION pause_for_debit TO {bank}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
     "GRANT SELECT (end_to_end_id, state, is_cancelled) ON connector.transfers TO {payout}",
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
@@ -82,5 +84,6 @@ ABOUT_CONNECTOR: Final = (
     " `holdfast_viewer` can read the amounts of statement entries and payments. No other role has access."
     " When operators bank by hand, `holdfast_approvals` inserts their requests, and only `holdfast_bank` can"
     " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
-    " the function `note_file_taken`, under the operator who asked."
+    " the function `note_file_taken`, under the operator who asked. Through the function `pause_for_debit` it"
+    " can pause all payouts, but not resume them."
 )

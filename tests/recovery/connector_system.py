@@ -198,12 +198,15 @@ class Site:
         self.shop.reconnect()
         self.shop.received.clear()
 
-    def start(self):
+    def start_processes(self):
         stopped = [process for process in self.system.processes.values() if not process.is_running]
         for process in stopped:
             process.start()
         for process in stopped:
             process.wait_until_ready()
+
+    def start(self):
+        self.start_processes()
         self.wait(lambda: sql(self.system, "SELECT 1 FROM forgotten"), "the loss is recorded")
 
     def await_findings(self, **expected):

@@ -131,3 +131,30 @@ def test_declaring_data_loss_again_after_a_storage_rollback_pays_each_seller_onc
     else:
         site.deliver(statement)
     resume_and_check(site)
+
+
+@pytest.mark.release
+def test_debits_reveal_an_undeclared_rollback_and_each_seller_is_paid_once(site):
+    system = site.system
+    request = pay_after_a_snapshot(site)
+    statement = write_batch_debits(site)
+    site.restore_database(stopping=(*WORKERS, "bank"))
+    site.restore_folders(site.folder / "snapshot")
+    site.rebuild_broker()
+    # As in a snapshot of the whole machine, nothing shows a loss.
+    sql(system, "DELETE FROM high_water_marks")
+    site.start_processes()
+    site.deliver(statement)
+    site.wait(lambda: len(sql(system, "SELECT FROM bank_debits")) == 2, "both debits are in suspense")
+    assert sql(system, "SELECT FROM forgotten") == []
+
+    system.holdfast("payouts", "resume", "--why", "the snapshot's own pause")
+    site.wait(lambda: sql(system, "SELECT FROM payout_pauses"), "the debits pause payouts")
+    assert "which Holdfast has not sent" in system.holdfast("payouts", "status")
+
+    declare_loss(site)
+    site.confirm_list()
+    site.await_findings(transfer_unknown_to_us=1)
+    site.shop.publish(request)
+    assign_debits(site)
+    resume_and_check(site)

@@ -52,7 +52,7 @@ settle_seconds = 0
 TABLES = (
     "payment_files, transfers, returns, announced_returns, received_files, lines, statements, open_batches,"
     " breakdowns, extracts, settlement_parts, loss_checks, payment_decisions, payee_mismatches,"
-    " file_requests, file_answers,"
+    " file_requests, file_answers, debited_ids,"
     " added_files, reading_terms"
 )
 

@@ -72,9 +72,13 @@ def find_sealed(connection: Connection, added: AddedFile) -> bytes:
     return bytes(connection.execute(query, {"sha256": added.sha256}).scalar_one())
 
 
+def unread_files_sql() -> str:
+    """A query for the approved files that have been neither read nor refused."""
+    return f"SELECT file, added_at FROM connector.added_files AS a WHERE NOT {_is_finished_sql('a')}"
+
+
 def has_unread_files(connection: Connection) -> bool:
-    query = text(f"SELECT EXISTS (SELECT FROM connector.added_files AS a WHERE NOT {_is_finished_sql('a')})")
-    return bool(connection.scalar(query))
+    return bool(connection.scalar(text(f"SELECT EXISTS ({unread_files_sql()})")))
 
 
 def delete_finished(connection: Connection) -> None:

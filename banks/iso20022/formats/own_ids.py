@@ -53,6 +53,17 @@ def file_ids_in(text: str) -> list[str]:
     return [found[:2] + found[2:].lower() if "-" in found else found for found in _FILE_ID.findall(text)]
 
 
+def ids_in_field(field: str) -> set[str]:
+    """
+    Return our spelling of the end-to-end ids in an id field, or of the file id that is its whole content.
+
+    A search for file ids would find one in "Entgelt Durchfuehrung der Zahlung".
+    """
+    content = field.strip().upper()
+    exact = {file_id for file_id in file_ids_in(content) if file_id.upper() == content}
+    return exact | transfer_ids_in(content)
+
+
 def searched_text(entry: Entry | None, details: Iterable[Detail]) -> str:
     """Return all text of some transactions, and of their entry if given, in capitals without white space."""
     fields = []

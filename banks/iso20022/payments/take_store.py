@@ -1,12 +1,15 @@
 """SQL for what operators who bank by hand see: the payments that wait, and a taken file as it is now."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql, verdict_sql
+
+# Archived, started and submitted.
+_STEPS_OF_A_TAKE = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +58,9 @@ class TakenFile:
     execution_day: date
     # The first day on which the bank can have paid it.
     first_day: date
+    created_at: datetime
+    # Whether it has been resent, or its outcome has been unknown.
+    was_resolved: bool
     upload_stage: str
     resolution: str | None
     payments: int
@@ -66,6 +72,8 @@ class TakenFile:
     debited: int
     # Whether a debit without our ids equals its sum, or one of its payments.
     fits_a_debit: bool = False
+    # The added statements that may have its debit, and that await approval or reading.
+    awaited_statements: Sequence[str] = ()
 
     @property
     def objections(self) -> list[str]:
@@ -83,6 +91,9 @@ class TakenFile:
             objections.append(f"the bank has already debited {self._name(self.debited)}")
         if self.fits_a_debit:
             objections.append("a debit without our ids fits it, so the bank may have paid it already")
+        if self.awaited_statements:
+            names = ", ".join(self.awaited_statements)
+            objections.append(f"a statement that awaits approval or reading may show it as paid: {names}")
         if self.failed and not is_cancelled:
             objections.append(
                 f"operators have cancelled, or the bank has rejected, {self._name(self.failed)}"
@@ -100,7 +111,8 @@ def find_taken_file(connection: Connection, file: str) -> TakenFile | None:
     row = connection.execute(
         text(f"""
             SELECT message_id AS file, taken_by, account, currency, execution_day, upload_stage, resolution,
-                   least(execution_day, CAST(created_at AT TIME ZONE 'UTC' AS date)) AS first_day, totals.*
+                   least(execution_day, CAST(created_at AT TIME ZONE 'UTC' AS date)) AS first_day,
+                   created_at, upload_step > {_STEPS_OF_A_TAKE} AS was_resolved, totals.*
             FROM connector.payment_files AS f, LATERAL (
                 SELECT count(*) AS payments, CAST(coalesce(sum(amount_minor), 0) AS bigint) AS amount_minor,
                        count(*) FILTER (WHERE state = 'pending') AS pending,

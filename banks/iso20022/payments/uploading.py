@@ -14,10 +14,12 @@ from sqlalchemy import Connection, Engine
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments import gate_store, request_store, upload_store
+from banks.iso20022.payments.fitting_debits import find_debit_since_resend
 from banks.iso20022.payments.out_folder import File, WaitingFiles
 from banks.iso20022.payments.request_store import FileRequest
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.payments.store import find_epoch
+from banks.iso20022.payments.unsent_debits import pause_for_unsent_debits, record_ended_unsent
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.folders import FolderSession, NothingSent, Refused, unfinished_name
 from banks.iso20022.transport.kept_copy import KeptCopy, forget_copy
@@ -72,6 +74,7 @@ class Uploader:
         self._epoch = epoch
         uploads = [(file, self._reconcile(file)) for file in files]
         self._out.update(epoch)
+        pause_for_unsent_debits(self._engine)
         return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
 
     def _recall_resolutions(self, connection: Connection) -> None:
@@ -117,6 +120,9 @@ class Uploader:
                 self._apply(connection, message_id, upload)
         if upload.stage in (UploadStage.CANCELLED, UploadStage.DISCARDED):
             return upload
+        if file["is_answered"] and upload == Upload(UploadStage.NOT_STARTED):
+            with self._engine.begin() as connection:
+                record_ended_unsent(connection, message_id)
         if file["is_answered"] or message_id in self._delivered:
             return self._submitted(message_id, upload)
         if interruption := self._why_not_continued(upload):
@@ -264,11 +270,12 @@ class Uploader:
                 return upload
             if not self._may_upload() or (take and not request_store.is_open(connection, take)):
                 return upload
-            if payments == find_pending(connection, message_id):
+            problem = _why_not_sent(connection, message_id, payments)
+            if problem is None:
                 if take and not request_store.log_take(connection, take, message_id):
                     return upload
                 return self._record(connection, message_id, attempt, UploadStage.STARTED)
-        return self._unknown(message_id, upload, "some of its payments have ended or are in another file")
+        return self._unknown(message_id, upload, problem)
 
     def _rename(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         message_id = file["message_id"]
@@ -346,6 +353,18 @@ class Uploader:
             day=f"{file['execution_day']:%Y%m%d}",
             service_level=file["service_level"] or self._profile.payments.service_level or "",
         )
+
+
+def _why_not_sent(connection: Connection, message_id: str, payments: set[str]) -> str | None:
+    """Return why a file with these payments could pay twice if it left now."""
+    if payments != find_pending(connection, message_id):
+        return "some of its payments have ended or are in another file"
+    if debit := find_debit_since_resend(connection, message_id):
+        return (
+            f"it was not sent again, because the debit {debit.statement_line} on {debit.day} fits it, and may"
+            " have paid it"
+        )
+    return None
 
 
 def _temporary_name(message_id: str) -> str:

@@ -11,7 +11,7 @@ from typing import Self
 
 from banks.iso20022.formats.answers import NO_REASON
 from banks.iso20022.formats.entries import Detail, Entry, Party
-from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, transfer_ids_in
+from banks.iso20022.formats.own_ids import as_ours, file_ids_in, ids_in_field, searched_text, transfer_ids_in
 from banks.iso20022.formats.reason_codes import reason_code
 from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
 from banks.iso20022.ibans import is_iban
@@ -178,6 +178,19 @@ def named_files(entry: Entry) -> list[str]:
     ]
 
 
+def debited_ids(entry: Entry, account: str, rules: Rules) -> set[str]:
+    """Return the ids of our form in the id fields of a debit, unless a third party has chosen them."""
+    if entry.is_credit:
+        return set()
+    explanation = _Explanation(entry, account, Known(), rules)
+    debits = [detail for detail in entry.details or [Detail()] if not detail.is_credit]
+    ours = tuple(filter(explanation.may_be_our_debit, debits))
+    if not ours:
+        return set()
+    fields = {*named_files(replace(entry, details=ours)), *(detail.end_to_end_id for detail in ours)}
+    return {debited_id for field_ in fields for debited_id in ids_in_field(field_)}
+
+
 def paid_by_batch(of_file: Sequence[OurTransfer], amount_minor: int) -> Sequence[OurTransfer]:
     """Return the payments of a file that one debit of this amount pays; none if the amount does not say."""
     undebited = [transfer for transfer in of_file if not transfer.is_debited]
@@ -306,7 +319,7 @@ class _Explanation:
         names = named_files(entry)
         if not self.rules.as_release_0_3 and files:
             names = [as_ours(name, files) for name in names]
-            if all(map(self._may_be_our_debit, entry.details or [Detail()])):
+            if all(map(self.may_be_our_debit, entry.details or [Detail()])):
                 names += file_ids_in(searched_text(entry, entry.details))
         of_file = next((files[name] for name in names if name in files), ())
         if self.rules.as_release_0_11:
@@ -338,7 +351,7 @@ class _Explanation:
             # The payee knows the id too, and can quote it in a payment of their own.
             fitting = quoted if self._is_return(detail) or self.entry.is_reversal else []
         else:
-            amounts = (detail.amount_minor, detail.instructed_minor) if self._may_be_our_debit(detail) else ()
+            amounts = (detail.amount_minor, detail.instructed_minor) if self.may_be_our_debit(detail) else ()
             fitting = [transfer for transfer in quoted if transfer.amount_minor in amounts]
         return replace(detail, end_to_end_id=fitting[0].end_to_end_id) if len(fitting) == 1 else detail
 
@@ -356,7 +369,7 @@ class _Explanation:
             if end_to_end_id in transfers and self._is_about(transfers[end_to_end_id])
         ]
 
-    def _may_be_our_debit(self, detail: Detail) -> bool:
+    def may_be_our_debit(self, detail: Detail) -> bool:
         return not (self.entry.is_reversal or self._is_return(detail) or self._is_of_others(detail))
 
     def lines_of(self, detail: Detail, *, is_first: bool, is_whole: bool) -> list[Line]:

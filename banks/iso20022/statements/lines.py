@@ -19,6 +19,7 @@ from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, 
 from banks.iso20022.formats.references import MAX_REFERENCE
 from banks.iso20022.payments import store
 from banks.iso20022.payments.schemes import is_within_sepa
+from banks.iso20022.payments.unsent_debits import record_debited_ids
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.batches import Breakdown, OpenBatch, choose_breakdown, entries_of
 from banks.iso20022.statements.continuity import sort_by_number
@@ -26,6 +27,7 @@ from banks.iso20022.statements.decisions import (
     Known,
     Line,
     Rules,
+    debited_ids,
     explain,
     explain_breakdown,
     known_after,
@@ -103,6 +105,7 @@ class LineWriter:
             references={entry.servicer_reference for entry in batches},
             message_ids={entry.breakdown_id for entry in batches},
         )
+        self._record_debited_ids(entry for entry, *_ in entries)
         for entry, name, statement_id in entries:
             explained = explain(entry, self._number, self._known, self._rules)
             lines = {
@@ -133,11 +136,18 @@ class LineWriter:
         reading_store.keep_alive(self._connection)
         debits = [entry for entry in entries if not entry.is_credit]
         self._load(debits)
+        self._record_debited_ids(debits)
         for entry in debits:
             lines = explain(entry, self._number, self._known, self._rules)
             self._settled |= {line.settles: None for line in lines if line.settles}
             self._note_paid_accounts(lines)
         self._flush()
+
+    def _record_debited_ids(self, entries: Iterable[Entry]) -> None:
+        ids: set[str] = set()
+        for entry in entries:
+            ids |= debited_ids(entry, self._number, self._rules)
+        record_debited_ids(self._connection, ids, self._file)
 
     def _note_paid_accounts(self, lines: Iterable[Line]) -> None:
         self._paid_accounts |= {line.settles: line.paid_account for line in lines if line.paid_account}

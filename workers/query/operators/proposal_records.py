@@ -18,6 +18,7 @@ from accounting.actions.context import Effect
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from banks.iso20022.payments.file_store import find_bank_file, find_missing_files, find_origin
+from banks.iso20022.payments.fitting_debits import find_fitting_files
 from infra.crypto.signatures import parse_ed25519_public
 from infra.keys.senders import SenderKind, key_fingerprint, list_sender_keys
 from infra.postgres import tables
@@ -38,7 +39,7 @@ from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.shops.balances import find_open_disputes, read_shop_balances
 from workers.query.shops.shop_list import find_shops
-from workers.shops.bank_files.debit_store import find_debits_in_suspense, find_fitting_files
+from workers.shops.bank_files.debit_store import find_debits_in_suspense
 
 # The most items of one list that are shown; the rest are counted.
 _SHOWN: Final = 20

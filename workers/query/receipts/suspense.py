@@ -23,6 +23,7 @@ from sqlalchemy import (
 
 from accounting.facts import is_unpaid_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_files
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import (
     bank_credits,
@@ -38,7 +39,7 @@ from workers.query.listing.paging import follows
 from workers.query.receipts.quoted_orders import QuotedOrder, find_quoted_orders
 from workers.query.receipts.reference_hints import likeness
 from workers.query.receipts.returned_transfers import QuotingCredit, SentTransfer, find_returned_transfers
-from workers.shops.bank_files.debit_store import FittingFile, find_debits_in_suspense, find_fitting_files
+from workers.shops.bank_files.debit_store import find_debits_in_suspense
 
 _HINTS: Final = 5
 _ALWAYS: Final = datetime.fromtimestamp(0, UTC)

@@ -19,6 +19,7 @@ from banks.iso20022.payments import completeness_store, file_store
 from banks.iso20022.payments.bank_list import ListedFile, read_bank_list
 from banks.iso20022.payments.completeness_store import Proof
 from banks.iso20022.payments.file_store import FilePayment, SentFile
+from banks.iso20022.payments.fitting_debits import mark_debits_checked
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
@@ -232,6 +233,7 @@ class ResolveBankFile(Command):
                 " ask the bank again"
             )
         payments = file_store.lock_pending_payments(context.connection, name)
+        mark_debits_checked(context.connection, name)
         warnings = [require_no_debit(context.connection, name, file, payments)]
         warnings.append(_warn_of_downloads(context, name))
         if self.outcome is Resolution.CANCEL and not Gate.RELEASE_0_12.is_open(context.connection):

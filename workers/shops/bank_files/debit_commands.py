@@ -17,6 +17,7 @@ from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from banks.iso20022.payments import file_store
+from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_files
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store, reading_store
 from banks.iso20022.statements.decisions import OurTransfer, paid_by_batch
@@ -24,7 +25,7 @@ from infra.postgres.deployment import Gate
 from ledger.names import is_same_person
 from workers.payment.statement_entries import suspense_store
 from workers.shops.bank_files.commands import FileArgument
-from workers.shops.bank_files.debit_store import UnexplainedDebit, find_debits_in_suspense, find_fitting_files
+from workers.shops.bank_files.debit_store import find_debits_in_suspense
 
 _PAYMENT_HELP: Final = "A payment's id, as `bank files show` lists it; repeatable."
 # The actions by which an operator decides where a file goes.

@@ -7,13 +7,15 @@ from sqlalchemy import Connection
 
 from accounting.actions.result import command_line
 from accounting.amounts import money
-from accounting.errors import CommandFailed
+from accounting.errors import CommandFailed, NotYet
 from banks.iso20022.calendar_store import find_paying_calendar
 from banks.iso20022.payments.file_store import FilePayment, SentFile
+from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_files
 from banks.iso20022.payments.lapsing import WAITING_BUSINESS_DAYS, first_day_to_cancel
 from banks.iso20022.statements.coverage import find_missing_statement
 from banks.iso20022.statements.decision_store import find_waiting_assignments
-from workers.shops.bank_files.debit_store import FittingFile, find_debits_of_account, find_fitting_files
+from workers.shops.bank_files.awaited_statements import find_awaited_statements
+from workers.shops.bank_files.debit_store import find_debits_of_account
 
 
 def require_no_debit(
@@ -24,11 +26,16 @@ def require_no_debit(
 
     Raises:
         CommandFailed: the bank may have paid them under other ids.
+        NotYet: an added statement that is not booked yet may have their debit.
     """
     if any(waiting["message_id"] == name for waiting in find_waiting_assignments(connection)):
         raise CommandFailed(f"a debit is being assigned to {name}: wait until the connector has done that")
     if not file.may_have_left:
         return None
+    # Before the debits, so that a statement which is read meanwhile is seen as one or the other.
+    if statements := find_awaited_statements(connection):
+        waiting = "; ".join(statement.next_step for statement in statements)
+        raise NotYet(f"a statement that is not booked yet may show {name} as paid: {waiting}")
     # A day earlier, for a bank in another time zone.
     since = min(file.created_at.astimezone(UTC).date(), file.execution_day) - timedelta(days=1)
     debits = find_debits_of_account(connection, file.account, since=since)

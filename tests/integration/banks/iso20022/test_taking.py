@@ -265,8 +265,9 @@ def test_only_connector_writes_download_answers_and_only_approvals_writes_reques
     assert holders("has_any_column_privilege('{role}', 'connector.file_answers', 'INSERT, UPDATE')") == {
         "bank"
     }
-    function = "CAST('note_file_taken' AS regproc)"
-    assert holders(f"has_function_privilege('{{role}}', {function}, 'EXECUTE')") == {"bank"}
+    for name in ("note_file_taken", "pause_for_debit"):
+        function = f"CAST('{name}' AS regproc)"
+        assert holders(f"has_function_privilege('{{role}}', {function}, 'EXECUTE')") == {"bank"}
     with pytest.raises(ProgrammingError, match="permission denied"):
         connector.execute(f"SET LOCAL ROLE {role_name('viewer')}; SELECT * FROM connector.file_answers")
 

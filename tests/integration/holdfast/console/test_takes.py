@@ -4,7 +4,9 @@ import json
 import stat
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from banks.iso20022.added.delivery import Delivery
 from holdfast.cli.app import main
 from holdfast.console.pages import taking
 from tests.workflow_support import iso_files as iso
@@ -90,6 +92,18 @@ def test_viewing_payee_accounts_needs_the_finance_role_and_is_logged(connector, 
     assert "Zoe Seller" in shown.text
     assert "needs the role finance" in refused.text
     assert "Bank file payees shown" in ben.read("/activity")
+
+
+def test_signer_is_warned_until_an_added_statement_is_decided(connector, file, ada, ben):
+    Delivery(connector.engine, connector.profile, Ed25519PrivateKey.generate()).publish_terms()
+    connector.execute("UPDATE connector.payment_files SET created_at = created_at - interval '1 day'")
+    export = {"upload": ("export.xml", iso.statement([], "0.00", "0.00"))}
+    ada.post("/actions/bank-files-add", data={"csrf": ada.csrf, "why": "daily"}, files=export)
+    page = ben.read(f"/bank/file?id={file}")
+    assert "may show it as paid: export.xml. Have that statement approved or rejected" in page
+
+    connector.execute("UPDATE proposals SET state = 'rejected' WHERE state = 'proposed'")
+    assert "Do not sign" not in ben.read(f"/bank/file?id={file}")
 
 
 def test_cancelled_file_warns_against_signing_and_cannot_be_downloaded(office, file, ada, ben):

@@ -27,6 +27,8 @@ TAKEN = TakenFile(
     currency="EUR",
     execution_day=date(2026, 12, 18),
     first_day=date(2026, 12, 17),
+    created_at=datetime(2026, 12, 18, tzinfo=UTC),
+    was_resolved=False,
     upload_stage="submitted",
     resolution=None,
     payments=3,

@@ -4,6 +4,7 @@ import secrets
 from collections import Counter
 from datetime import UTC, datetime, time, timedelta
 from decimal import Decimal
+from types import SimpleNamespace
 
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.formats.pain001 import read_payment_file
@@ -11,6 +12,7 @@ from banks.iso20022.ibans import check_digits
 from banks.iso20022.payments.store import claim_journal
 from banks.iso20022.profile import read_profile
 from tests.integration.command_support.client_accounts import BY_TWO, record_closed_days
+from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.iso_connector import PROFILE, BankOfFiles, Connector, publish, shown
@@ -118,6 +120,11 @@ class Marketplace:
             path.unlink()
         self.run_connector()
 
+    def receive_payment(self, seller, amount_minor):
+        """Give the bank a payment of which the connector has no record."""
+        payment = SimpleNamespace(payee_account=ACCOUNTS[seller], amount_minor=amount_minor)
+        self.received.append(SimpleNamespace(payments=[payment]))
+
     def paid(self):
         """Return what the bank pays each seller if it executes every file that it has received."""
         totals_minor = Counter()
@@ -213,6 +220,12 @@ class Marketplace:
         result = self.run_with_two_operators(*arguments)
         assert result.exit_code == 0, result.err
         return result
+
+    def resume_payouts(self):
+        mark = outbox_mark(self.harness)
+        result = self.cli("payouts", "resume", "--why", "checked")
+        assert result.exit_code == 0, result.err
+        relay_since(self.harness, mark)
 
     def refusal(self, *arguments):
         result = self.run_with_two_operators(*arguments)

@@ -5,7 +5,7 @@ import pytest
 from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.harness import unfinalized
-from tests.workflow_support.iso_connector import die, publish
+from tests.workflow_support.iso_connector import die, publish, shown
 
 
 @pytest.fixture
@@ -171,6 +171,62 @@ def test_resent_file_cannot_be_discarded_after_a_matching_debit(market, file):
     market.cli("payouts", "pause", "--why", "a doubt")
     market.end_day(debit(3_000))
     assert "may have paid these payments" in market.refusal("bank", "files", "discard", file)
+
+
+def resend_during_a_pause(market, file):
+    market.end_days(2)
+    market.cli("payouts", "pause", "--why", "a doubt")
+    market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
+    market.run_connector()
+
+
+def resume_and_collect(market):
+    market.resume_payouts()
+    market.run_connector()
+    market.run_client()
+
+
+@pytest.mark.parametrize("loses_journal", [False, True], ids=["", "after a restore"])
+def test_resent_file_does_not_leave_after_a_matching_debit(market, file, loses_journal):
+    resend_during_a_pause(market, file)
+    day = market.end_day(debit(3_000))
+    market.restart_connector(loses_journal=loses_journal)
+    resume_and_collect(market)
+    assert market.paid() == {"a": 1_000, "b": 2_000}
+    [entry] = market.debits_in_suspense()
+    assert shown(market.connector, file)["state"] == "unknown"
+    assert entry["statement_line"] in shown(market.connector, file)["sentence"]
+
+    market.succeed(*assign(market, file))
+    market.run_connector()
+    market.run_client()
+    assert market.paid() == {"a": 1_000, "b": 2_000}
+    assert market.transfer_states(file) == ["settled", "settled"]
+    assert market.reconciles(day)
+
+
+def test_file_is_resent_once_its_matching_debit_is_booked_as_something_else(market, file):
+    # The client has lost the file.
+    market.received.clear()
+    resend_during_a_pause(market, file)
+    market.end_day(debit(1_000))
+    resume_and_collect(market)
+    assert market.paid() == {"a": 0, "b": 0}
+
+    [entry] = market.debits_in_suspense()
+    market.succeed("book", "charge", "haus", entry["statement_line"])
+    market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
+    market.run_connector()
+    market.run_client()
+    assert market.paid() == {"a": 1_000, "b": 2_000}
+
+
+def test_debit_of_another_amount_does_not_hold_a_resent_file(market, file):
+    market.received.clear()
+    resend_during_a_pause(market, file)
+    market.end_day(debit(2_999))
+    resume_and_collect(market)
+    assert market.paid() == {"a": 1_000, "b": 2_000}
 
 
 @pytest.mark.matrix(keep=2)

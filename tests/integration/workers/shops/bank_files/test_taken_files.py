@@ -1,7 +1,10 @@
 """Payment files that an operator downloads for manual banking: unexpected debits, and cancellation."""
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from accounting.errors import CommandFailed
+from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.takes import ask, downloads, switch
@@ -69,3 +72,90 @@ def test_cancelled_download_returns_its_money_and_is_not_downloaded_again(market
     day = market.end_day(debit(1_000, end_to_end_id=payment.end_to_end_id))
     assert market.available()["a"] == SALES - 1_000
     assert market.reconciles(day)
+
+
+@pytest.fixture
+def delivery(market):
+    delivery = Delivery(market.connector.engine, market.connector.profile, Ed25519PrivateKey.generate())
+    delivery.publish_terms()
+    yield delivery
+    market.harness.execute("UPDATE proposals SET state = 'rejected' WHERE state = 'proposed'")
+
+
+def take_and_sign(market):
+    """Have an operator take what waits, and sign each file unless Holdfast objects."""
+    sent = ask(market.harness)
+    market.write()
+    with market.harness.engine.connect() as connection:
+        files = sent.files(connection)
+    for file in files:
+        if "do not sign" not in market.cli("bank", "files", "show", file).out:
+            market.received.append(read_payment_file(market.connector.kept.path(file)))
+    return files
+
+
+def pay_by_hand(market, amount_minor):
+    market.harness.seller_withdraws(market.shop.platform.withdraws("s-a", amount_minor, currency="EUR"))
+    [file] = take_and_sign(market)
+    return file
+
+
+def propose_statement(market, folder, *entries):
+    day = market.end_day(has_statement=False)
+    (folder / "export.xml").write_bytes(market.write_statement(day, *entries))
+    return market.propose("bank", "files", "add", str(folder / "export.xml"))
+
+
+def resolve(file, outcome):
+    return "bank", "files", "resolve", file, "--outcome", outcome, *EVIDENCE
+
+
+def test_file_is_not_resent_or_cancelled_while_a_statement_is_not_booked(market, delivery, tmp_path):
+    file = pay_by_hand(market, 4_000)
+    proposal = propose_statement(market, tmp_path, debit(4_000, batch=file))
+    commands = (
+        resolve(file, "resend"),
+        resolve(file, "cancel"),
+        ("bank", "files", "cancel", file, *EVIDENCE),
+    )
+    for command in commands:
+        assert f"proposal {proposal}, which adds export.xml" in market.refusal(*command)
+    assert market.approve(proposal).exit_code == 0
+    for command in commands:
+        assert "wait until the connector has read export" in market.refusal(*command)
+
+    delivery.deliver()
+    market.run_connector()
+    with pytest.raises(CommandFailed, match="no payment waits"):
+        take_and_sign(market)
+    assert market.transfer_states(file) == ["settled"]
+    assert market.paid()["a"] == 4_000
+
+
+def test_resend_can_be_approved_once_a_later_statement_is_rejected(market, delivery, tmp_path):
+    file = withdraw_and_take(market, 4_000)
+    resend = market.propose(*resolve(file, "resend"))
+    statement = propose_statement(market, tmp_path)
+    assert "not booked yet" in market.approve(resend).err
+    assert market.cli.as_operator("grace", "proposal", "reject", statement, "--why", "wrong").exit_code == 0
+    assert market.approve(resend).exit_code == 0
+    market.run_connector()
+    take_and_sign(market)
+    assert market.paid()["a"] == 4_000
+
+
+def test_resent_file_is_not_signed_while_a_statement_awaits_approval(market, delivery, tmp_path):
+    file = pay_by_hand(market, 4_000)
+    market.succeed(*resolve(file, "resend"))
+    market.run_connector()
+    propose_statement(market, tmp_path, debit(4_000, batch=file))
+    take_and_sign(market)
+    assert market.paid()["a"] == 4_000
+    assert "may show it as paid: export.xml" in market.cli("bank", "files", "show", file).out
+
+
+def test_file_written_after_an_awaited_statement_can_be_signed(market, delivery, tmp_path):
+    propose_statement(market, tmp_path)
+    market.pass_hours(1)
+    pay_by_hand(market, 4_000)
+    assert market.paid()["a"] == 4_000

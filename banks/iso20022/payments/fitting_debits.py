@@ -1,0 +1,192 @@
+"""
+Debits that carry none of our ids, and the payment files that they fit by amount.
+
+A fit proves nothing: yesterday's file of 100.00 may have been uploaded again instead of today's. It only
+keeps those payments from being paid again, and makes the day's close wait for operators' decision.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import date, datetime, timedelta
+from typing import Final
+
+from sqlalchemy import Connection, text
+
+from banks.iso20022.payments.file_store import may_have_left_sql
+from banks.iso20022.payments.upload_store import waits_in_out_sql
+from infra.postgres.lookups import FENCE
+
+# How long before a debit a paid or cancelled file may have been written, to be shown beside it.
+_LOOKS_BACK: Final = timedelta(days=60)
+
+
+@dataclass(frozen=True, slots=True)
+class UnexplainedDebit:
+    """A debit in which the connector has found none of its payments; `account` is as the connector has it."""
+
+    statement_line: str
+    account: str
+    currency: str
+    amount_minor: int
+    day: date
+    # None until Holdfast has booked it into suspense.
+    received_at: datetime | None
+
+
+@dataclass(frozen=True, slots=True)
+class FittingFile:
+    """A payment file whose total, or one of whose payments, equals a debit; `amount` is in minor units."""
+
+    file: str
+    execution_day: date
+    # `pending`, `cancelled` or `paid`: the state of the payments that fit.
+    state: str
+    amount: int
+    payments: int
+    # The payments that equal the debit each; empty if the file fits as a whole.
+    single_payments: list[str]
+    waits_in_out: bool
+
+    @property
+    def description(self) -> str:
+        if not self.single_payments:
+            fitting = "its payment" if self.payments == 1 else f"its {self.payments} payments together"
+        else:
+            fitting = f"{len(self.single_payments)} of its {self.payments} payments"
+        state = "already paid" if self.state == "paid" else self.state
+        place = ", but it still waits in the folder `out`" if self.waits_in_out else ""
+        return f"for {self.execution_day}: {fitting}, {state}{place}"
+
+
+# About a line `l`. A second debit of a payment has that payment's id and amount, so it is no
+# other payment's debit.
+IS_UNEXPLAINED: Final = f"""
+    NOT l.is_credit AND l.kind = 'other' AND NOT EXISTS (
+        SELECT FROM connector.transfers
+        WHERE (end_to_end_id, amount_minor) = (l.end_to_end_id, l.amount_minor) AND settled_line IS NOT NULL
+        {FENCE})
+"""
+_PENDING_FILES: Final = "SELECT message_id FROM connector.transfers WHERE state = 'pending'"
+_RECENT_FILES: Final = "SELECT message_id FROM connector.payment_files WHERE created_at >= :since"
+_IS_UNPAID: Final = "settled_line IS NULL AND (state <> 'rejected' OR is_cancelled)"
+_STATE: Final = """
+    CASE WHEN bool_or(state = 'pending') THEN 'pending'
+         WHEN bool_or(state = 'rejected') THEN 'cancelled' ELSE 'paid' END
+"""
+# The first four totals are those that `paid_by_batch` accepts. The last is a file that is paid again.
+_TOTALS: Final = (
+    "settled_line IS NULL AND state <> 'rejected'",
+    "settled_line IS NULL",
+    "settled_line IS NULL AND state <> 'rejected' AND (state <> 'pending' OR hold_reason IS NULL)",
+    _IS_UNPAID,
+    "true",
+)
+_FITS: Final = " UNION ALL ".join(
+    (
+        *(
+            f"""SELECT {rank} AS rank, sum(amount_minor) AS amount, count(*) AS payments, {_STATE} AS state,
+                       CAST('{{}}' AS text[]) AS single_payments
+                FROM its WHERE {condition}"""
+            for rank, condition in enumerate(_TOTALS)
+        ),
+        f"""SELECT {len(_TOTALS)}, amount_minor, (SELECT count(*) FROM its), {_STATE},
+                   array_agg(end_to_end_id ORDER BY end_to_end_id)
+            FROM its WHERE amount_minor = ANY(:amounts) AND (state <> 'rejected' OR is_cancelled)
+            GROUP BY amount_minor, state""",
+    )
+)
+
+
+def find_fitting_files(
+    connection: Connection, debits: Sequence[UnexplainedDebit], *, with_ended: bool
+) -> dict[str, list[FittingFile]]:
+    """
+    Return the files that fit each debit, by its entry: pending files first, and then the newest.
+
+    `with_ended` adds the files of the 60 days before that have no pending payment.
+    """
+    if not debits:
+        return {}
+    files = f"{_PENDING_FILES} UNION {_RECENT_FILES}" if with_ended else _PENDING_FILES
+    rows = connection.execute(
+        text(f"""
+            SELECT DISTINCT ON (f.message_id, fit.amount) f.message_id, f.account, f.currency,
+                   f.execution_day, {waits_in_out_sql("f")} AS waits_in_out, fit.*
+            FROM (SELECT DISTINCT message_id FROM ({files}) AS files) AS chosen
+            CROSS JOIN LATERAL (
+                SELECT message_id, account, currency, execution_day, out_name, answered_at
+                FROM connector.payment_files AS f
+                WHERE message_id = chosen.message_id AND {may_have_left_sql("f")} {FENCE}) AS f
+            CROSS JOIN LATERAL (
+                WITH its AS MATERIALIZED (
+                    SELECT end_to_end_id, amount_minor, state, settled_line, hold_reason, is_cancelled
+                    FROM connector.transfers WHERE message_id = f.message_id)
+                {_FITS}) AS fit
+            WHERE fit.amount = ANY(:amounts)
+            ORDER BY f.message_id, fit.amount, fit.state <> 'pending', fit.rank, fit.state
+        """),
+        {
+            "amounts": [debit.amount_minor for debit in debits],
+            "since": min(debit.day for debit in debits) - _LOOKS_BACK,
+        },
+    ).all()
+    rows = sorted(rows, key=lambda row: (row.state == "pending", row.execution_day), reverse=True)
+    return {
+        debit.statement_line: [
+            FittingFile(
+                file=row.message_id,
+                execution_day=row.execution_day,
+                state=row.state,
+                amount=debit.amount_minor,
+                payments=row.payments,
+                single_payments=row.single_payments,
+                waits_in_out=row.waits_in_out,
+            )
+            for row in rows
+            if (row.account, row.currency, row.amount) == (debit.account, debit.currency, debit.amount_minor)
+        ]
+        for debit in debits
+    }
+
+
+def find_fitting_debit(
+    connection: Connection, message_id: str, debits: Sequence[UnexplainedDebit]
+) -> UnexplainedDebit | None:
+    """Return the first of these debits that fits pending payments of a file."""
+    fitting = find_fitting_files(connection, debits, with_ended=False)
+    for debit in debits:
+        if any(fit.file == message_id and fit.state == "pending" for fit in fitting[debit.statement_line]):
+            return debit
+    return None
+
+
+def mark_debits_checked(connection: Connection, message_id: str) -> None:
+    """Record that operators check a file against the debits read so far; call it before that check."""
+    # One thread writes all lines, so a line that commits later has a higher number.
+    query = """UPDATE connector.payment_files
+               SET checked_through_seq = (SELECT max(seq) FROM connector.lines) WHERE message_id = :id"""
+    connection.execute(text(query), {"id": message_id})
+
+
+def find_debit_since_resend(connection: Connection, message_id: str) -> UnexplainedDebit | None:
+    """
+    Return a debit that fits a file which may have left before, and that operators have not checked.
+
+    The connector cannot see as what they have booked an earlier debit. If a restore has lost their check,
+    every debit since the day before the file's first day counts.
+    """
+    rows = connection.execute(
+        text(f"""
+            SELECT l.statement_line, l.account, l.currency, l.amount_minor, l.booked_on AS day
+            FROM connector.payment_files AS f
+            JOIN connector.lines AS l ON (l.account, l.currency) = (f.account, f.currency)
+            WHERE f.message_id = :id AND {may_have_left_sql("f")}
+              AND l.booked_on >= least(f.execution_day, CAST(f.created_at AT TIME ZONE 'UTC' AS date)) - 1
+              AND l.seq > coalesce(f.checked_through_seq, 0)
+              AND {IS_UNEXPLAINED} AND l.data ->> 'takes_back' IS NULL
+            ORDER BY l.seq
+        """),
+        {"id": message_id},
+    )
+    debits = [UnexplainedDebit(**row._asdict(), received_at=None) for row in rows]
+    return find_fitting_debit(connection, message_id, debits)
