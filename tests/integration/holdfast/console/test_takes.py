@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from banks.iso20022.added.delivery import Delivery
 from holdfast.cli.app import main
 from holdfast.console.pages import taking
+from tests.integration.holdfast.console.office import value_of
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.events import fresh
 from tests.workflow_support.takes import answering, connector_by_hand
@@ -98,7 +99,8 @@ def test_signer_is_warned_until_an_added_statement_is_decided(connector, file, a
     Delivery(connector.engine, connector.profile, Ed25519PrivateKey.generate()).publish_terms()
     connector.execute("UPDATE connector.payment_files SET created_at = created_at - interval '1 day'")
     export = {"upload": ("export.xml", iso.statement([], "0.00", "0.00"))}
-    ada.post("/actions/bank-files-add", data={"csrf": ada.csrf, "why": "daily"}, files=export)
+    review = ada.post("/actions/bank-files-add", data={"csrf": ada.csrf, "why": "daily"}, files=export)
+    assert ada.submit("/confirm", token=value_of(review, "token")).status_code == 200
     page = ben.read(f"/bank/file?id={file}")
     assert "may show it as paid: export.xml. Have that statement approved or rejected" in page
 
