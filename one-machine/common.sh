@@ -7,6 +7,7 @@ settings_file=$config_dir/machine.conf
 commit_file=$config_dir/commit
 deploy_dir=/opt/holdfast/deploy
 storage=/mnt/backup
+backup_script=/usr/local/sbin/holdfast-backup
 profile=/var/lib/holdfast-bank/profile.toml
 caddy_override_file=/etc/systemd/system/caddy.service.d/holdfast.conf
 # Not in the backup: a restored machine must not inherit the progress of the old one.
@@ -251,14 +252,15 @@ require_storage() {
     limited 60 mountpoint -q $storage || fail "nothing is mounted at $storage, or it does not answer. Mount the storage there."
 }
 
-owns_storage() { limited 60 cmp -s /var/lib/holdfast-backup/owner $storage/owner; }
+owns_storage() { read_storage_owner | cmp -s /var/lib/holdfast-backup/owner -; }
 
-read_storage_owner() { limited 60 cat $storage/owner 2>/dev/null || echo nobody; }
+read_storage_owner() { limited 60 head -n 1 $storage/owner 2>/dev/null || echo nobody; }
 
 require_own_storage() {
     require_storage
     owns_storage || fail "this machine does not own $storage, whose owner is $(read_storage_owner)." \
         "Mount this machine's storage, or see docs/operate/restore.md."
+    limited 60 $backup_script is-owner || fail "this machine may not write to $storage. The cause is above."
 }
 
 require_installation() {

@@ -69,7 +69,7 @@ install_machine() {
 apply_settings() {
     require_installation
     require_own_storage
-    grep -q alerts.env /usr/local/sbin/holdfast-backup ||
+    grep -q alerts.env "$backup_script" ||
         fail "this machine's backup script is too old to watch the alerts. Run upgrade first."
     require_settings
     echo "Holdfast is installed, so this only applies the heartbeat and alert settings of $settings_file."

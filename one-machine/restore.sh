@@ -151,7 +151,7 @@ take_over_storage() {
     # A reboot has started the empty cluster.
     systemctl stop "$cluster_unit"
     require_room_for_database
-    limited 3600 /usr/local/sbin/holdfast-backup take-over
+    limited 3600 "$backup_script" take-over
     remember owner "$(cat /var/lib/holdfast-backup/owner)"
     if is_done distrust; then
         # An old machine that still ran could write it again until now.
@@ -226,6 +226,11 @@ restore_bank_files() {
     create_bank_folders
     limited 86400 rsync --archive --mkpath --fsync --delete "$storage/kept/" "$kept_dir/"
     limited 86400 rsync --archive --mkpath --fsync "$storage/done/" "$done_dir/"
+    # A backup without this key has only plain files.
+    if [ -e "$config_dir/backup-files.key" ]; then
+        limited 86400 "$backup_script" decrypt "$kept_dir"
+        limited 86400 "$backup_script" decrypt "$done_dir"
+    fi
     create_bank_folders
 }
 
@@ -361,7 +366,7 @@ restore_units() {
     write_shell_profile
     install_units
     enable_units
-    install -m 755 "$deploy_dir/backup/holdfast-backup" /usr/local/sbin/holdfast-backup
+    install -m 755 "$deploy_dir/backup/holdfast-backup" "$backup_script"
 }
 
 declare_loss() {

@@ -354,6 +354,8 @@ if [ "$purpose" = dev ] && ! command -v curl >/dev/null; then packages+=(curl); 
 if [ "$purpose" = dev ] && ! command -v hledger >/dev/null; then packages+=(hledger); fi
 # ShellCheck lints the scripts that run as root on a user's machine.
 if [ "$purpose" = dev ] && ! command -v shellcheck >/dev/null; then packages+=(shellcheck); fi
+# The backup encrypts the bank's files with age.
+if [ "$purpose" = dev ] && ! command -v age >/dev/null; then packages+=(age); fi
 # The bank connector's PGP is tested with GnuPG on one side and OpenPGP.js, from npm, on the other.
 if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
 # Its SFTP is tested against OpenSSH's server.

@@ -142,6 +142,19 @@ class Machine:
         os.kill(int(self.init_pid), signal.SIGKILL)
         self._nspawn.wait(TIMEOUT_SECONDS)
 
+    def take_snapshot(self, name):
+        """Copy the disk, between a power cut and the next boot."""
+        self.pull_the_plug()
+        subprocess.run(["cp", "--archive", "changes", name], cwd=self._folder, check=True)
+        self.boot()
+
+    def roll_back_to(self, name):
+        """Boot a snapshot of the stopped machine."""
+        assert self._nspawn.poll() is not None, "the machine still runs"
+        subprocess.run(["rm", "--recursive", "changes", "work"], cwd=self._folder, check=True)
+        subprocess.run(["cp", "--archive", name, "changes"], cwd=self._folder, check=True)
+        self.boot()
+
     def power_off(self):
         if self._nspawn is not None:
             self._nspawn.send_signal(signal.SIGTERM)

@@ -24,6 +24,7 @@ _OUR_ACCOUNT = {_EXAMPLE_IBAN: IBAN, _EXAMPLE_HOLDER: "Acme Market GmbH", _EXAMP
 # Has each operator's key pair, as their own computer would.
 SSH_KEYS = "/root/ssh-keys"
 _COMMIT_OF_0_10 = "949f66c3"
+COMMIT_OF_0_12 = "e79a9680"
 # The page's commission.
 FEE_BPS = 1000
 # A test that runs a shop gives `RootShell.values` another replacement for this.
@@ -184,11 +185,11 @@ def _commit_with_short_days(folder):
     return _git(folder, "rev-parse", "--short=8", "HEAD")
 
 
-def make_repository(folder):
-    """Commit 0.10.1 as the branch `previous`, and the working tree on top of it as `main`."""
+def make_repository(folder, previous_commit=_COMMIT_OF_0_10):
+    """Commit a release as the branch `previous`, and the working tree on top of it as `main`."""
     folder.mkdir(parents=True, exist_ok=True)
     _git(folder, "init", "--quiet", "--initial-branch=previous")
-    release = subprocess.check_output(["git", "archive", _COMMIT_OF_0_10], cwd=CHECKOUT)
+    release = subprocess.check_output(["git", "archive", previous_commit], cwd=CHECKOUT)
     subprocess.run(["tar", "--extract"], input=release, cwd=folder, check=True)
     previous = _commit_with_short_days(folder)
     _git(folder, "switch", "--quiet", "--create", "main")
@@ -199,7 +200,7 @@ def make_repository(folder):
             shutil.copy(CHECKOUT / name, folder / name)
     # A restore finds a release's commit there.
     changelog = folder / "CHANGELOG.md"
-    changelog.write_text(changelog.read_text().replace(_COMMIT_OF_0_10, previous))
+    changelog.write_text(changelog.read_text().replace(previous_commit, previous))
     # Only check_one_machine_restores.py waits for the whole watch of the storage.
     watch = folder / "one-machine" / "storage-watch.sh"
     watch.write_text(watch.read_text().replace("watch_seconds=90", "watch_seconds=1"))

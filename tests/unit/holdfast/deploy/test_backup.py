@@ -42,9 +42,12 @@ def test_backup_option_only_adds_a_separate_backup_folder(tmp_path):
     }
     assert "secret-password" not in "".join(backup.values())
     assert "pg1-port=5544\nrepo1-path=/mnt/backup/database\n" in backup["pgbackrest.conf"]
+    assert "holdfast-backup count-wal && pgbackrest" in backup["postgresql.conf"]
     assert "-p 5544 -d money" in backup["holdfast-backup"]
     assert r"\"staging\".sweep_marks" in backup["holdfast-backup"]
-    assert Unit(backup["connector.conf"]).single("Service", "ReadWritePaths") == "-/mnt/backup"
+    assert Unit(backup["connector.conf"]).single("Service", "ReadWritePaths") == (
+        "-/mnt/backup -/var/lib/holdfast-backup/counts/connector"
+    )
     for name in ("holdfast-backup", "holdfast-backup-files"):
         assert Unit(backup[f"{name}.timer"]).single("Install", "WantedBy") == "holdfast.target"
         assert Unit(backup[f"{name}.service"]).single("Unit", "RequiresMountsFor") == "/mnt/backup"
@@ -89,32 +92,3 @@ def test_backup_script_prints_its_usage_without_arguments(tmp_path, profile):
     done = subprocess.run([tmp_path / "deploy/backup/holdfast-backup"], capture_output=True, check=False)
     assert done.returncode == 2, done.stderr
     assert b"kept PATH NAME" in done.stderr, done.stderr
-
-
-@pytest.mark.system
-def test_payment_file_is_copied_only_to_mounted_storage_this_machine_owns(tmp_path):
-    write(tmp_path, "--backup-to", "/mnt/backup")
-    storage = tmp_path / "storage"
-    state = tmp_path / "state"
-    file = tmp_path / "file"
-    for folder in (storage / "kept", storage / "partial", state):
-        folder.mkdir(parents=True)
-    script = (tmp_path / "deploy/backup/holdfast-backup").read_text()
-    script = script.replace("=/mnt/backup", f"={storage}").replace("=/var/lib/holdfast-backup", f"={state}")
-
-    def copy(content, *, owner="ours", mounted="mountpoint() { :; }"):
-        (state / "owner").write_text("ours")
-        (storage / "owner").write_text(owner)
-        file.write_text(content)
-        command = ["bash", "-c", f"{mounted}\n{script}", "holdfast-backup", "kept", file, "A.xml"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert bool(done.returncode) == bool(done.stderr)
-        return done.stderr
-
-    assert "nothing is mounted" in copy("unmounted", mounted="")
-    assert read_files(storage / "kept") == {}
-    assert copy("first") == ""
-    assert copy("second") == ""
-    assert "does not own" in copy("third", owner="a successor")
-    assert read_files(storage / "kept") == {"A.xml": "second"}
-    assert read_files(storage / "partial") == {}

@@ -3,52 +3,20 @@
 import os
 import shutil
 import stat
-import subprocess
-import sys
 import time
 from pathlib import Path
 
 import pytest
 
-from holdfast.deploy.backup import Backup
-from holdfast.deploy.host import Host
-from holdfast.deploy.manifests import render_files
+from tests.workflow_support.backup_script import Script
 from tests.workflow_support.postgres_pair import Member
 
 pytestmark = pytest.mark.system
 
 GERMAN = (Path(__file__).parents[4] / "examples/banks/german.toml").read_text()
 DAY_SECONDS = 86400
-# A test has neither a mount nor the machine's users.
-_WITHOUT_ROOT = """
-mountpoint() { :; }
-chown() { :; }
-chgrp() { :; }
-as_connector() { "$@"; }
-"""
 # A file can be created, but nothing written to it.
 _FULL_DISK = "ulimit -f 0"
-
-
-class Script:
-    """The script's functions, for an installation in `folder`."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.storage = folder / "storage"
-        self.done = folder / "done"
-        self.profile = folder / "profile.toml"
-        for path in (self.storage / "done", self.done, folder / "state"):
-            path.mkdir(parents=True)
-        backup = Backup(self.storage, "holdfast", "public", "5432", done=self.done, profile=self.profile)
-        host = Host(folder, programs=Path(sys.executable).parent)
-        script = render_files(host=host, backup=backup)["backup/holdfast-backup"]
-        self._functions = script.rpartition("\ncase ")[0]
-
-    def call(self, commands):
-        paths = f"state={self.folder}/state; cluster_file={self.folder}/cluster.conf"
-        script = f"{self._functions}\n{paths}{_WITHOUT_ROOT}{commands}"
-        return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False)
 
 
 @pytest.fixture
@@ -126,7 +94,7 @@ def test_failed_write_leaves_no_partial_cluster_file(script):
 def test_valid_backup_key_is_accepted_with_debian_13s_age_program(script):
     # Like age 1.2, it refuses an output that is also an input.
     age = 'age() { [[ $* != *"-o /dev/null /dev/null" ]] && grep -q ^age1 "$2"; }'
-    recipients = script.folder / "backup.recipients"
+    recipients = script.folder / "etc/backup.recipients"
     recipients.write_text("age1key\n")
     assert script.call(f"{age}; require_recipients").returncode == 0
     recipients.write_text("AGE-SECRET-KEY-1\n")

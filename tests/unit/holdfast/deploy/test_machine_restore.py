@@ -26,6 +26,7 @@ TOOK_OVER = "took over the storage"
 # Stubs for what would change or inspect the machine. During `sleep`, the old machine may write.
 _STAND_INS = """
 storage=$FOLDER/storage
+backup_script=true
 cluster_dir=$FOLDER/cluster
 progress_root=$FOLDER/progress
 progress_dir=$progress_root/restore
