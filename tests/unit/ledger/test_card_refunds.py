@@ -94,6 +94,29 @@ def test_refund_that_the_shop_bears_is_not_counted_for_another_seller(cart):
     assert cart.allocate() == {"A": (60_00, 0), "B": (0, 30_00)}
 
 
+def test_seller_who_cannot_bear_both_has_the_refund_first(cart):
+    cart.notify("r", "refund refunded", 30_00, B=30_00)
+    cart.notify("x", "dispute lost", 30_00, B=30_00)
+    cart.book("refund", 30_00)
+    cart.book("chargeback", 30_00)
+    assert cart.allocate() == {"A": (0, 0), "B": (30_00, 10_00)}
+
+
+@pytest.mark.parametrize(
+    ("state", "kind", "of_a"),
+    [("refund refunded", "refund", (24_00, 4_00)), ("dispute lost", "chargeback", (4_00, 24_00))],
+)
+def test_named_loss_does_not_shift_the_kinds_of_later_unnamed_ones(cart, state, kind, of_a):
+    cart.notify("named", state, 20_00, A=20_00)
+    cart.book(kind, 20_00)
+    cart.allocate()
+    cart.notify("r", "refund refunded", 8_00)
+    cart.notify("x", "dispute lost", 8_00)
+    cart.book("refund", 8_00)
+    cart.book("chargeback", 8_00)
+    assert cart.allocate() == {"A": of_a, "B": (4_00, 4_00)}
+
+
 @given(st.lists(st.tuples(st.sampled_from(["refund", "chargeback"]), st.integers(1, 20_00)), max_size=5))
 def test_sellers_refunds_add_up_to_the_refund_lines(lines):
     cart = Cart()
