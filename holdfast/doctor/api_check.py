@@ -48,7 +48,7 @@ def _diagnose(connection: Connection) -> Diagnosis:
                 _NAME,
                 False,
                 f"`api` runs and no relay has HOLDFAST_API_CHECK_URL, {_RISK}",
-                "set it to the API's address, as `holdfast init --api-url` does, and restart the relays",
+                "set it to the API's address, as `init --api-url` does, and restart the relays",
             )
         case _:
             assert_never(status)

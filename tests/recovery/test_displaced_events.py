@@ -114,11 +114,8 @@ def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, 
     undo_the_withdrawal(site)
     secure_the_sellers(site)
     again = give_the_credit_to_its_order(site, order)
-    site.run(
-        (*RESUME, "--override", "event_displaced=4"),
-        ("payouts", "resume", *WHY),
-        ("releases", "resume", *WHY),
-    )
+    site.run((*RESUME, "--override", "event_displaced=4"))
+    site.run(("payouts", "resume", *WHY), ("releases", "resume", *WHY))
 
     shop.wait_for_event("payout.failed", withdrawal_id="w-1")
     # The thieves' transfers fail some minutes later, once no request for them can be in transit.

@@ -34,7 +34,7 @@ Tables, by the package that writes them:
     clawbacks/      claims taken_parts
     credits/        seller_credits
     disputes/       dispute_holds disputes
-    card_orders/    losses
+    card_orders/    losses unnamed_losses
     notices/        card_notices
 
 Start reading at `holds/handlers.py`. `holds/release_conditions.py` lists all that a release waits for.
