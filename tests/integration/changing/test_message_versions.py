@@ -41,8 +41,9 @@ def test_commands_of_an_older_release_are_still_executed(messages: dict[str, Any
 # Values that only shops which use a later feature receive.
 _OPT_IN_VALUES = {
     "order.status_reported.state": {"cancelled"},
-    # Card orders only. Release 0.3 gave no answer at all while an order waited for one of these.
-    "order.status_reported.why": {"provider_fee", "provider_deduction"},
+    # The first two concern card orders, for which release 0.3 gave no answer at all. The third concerns
+    # periods from delivery, whose shops the changelog of 0.13 tells of it.
+    "order.status_reported.why": {"provider_fee", "provider_deduction", "delivery"},
     "seller.debited.cause": {"refund"},
     "seller.accepted.change": {"passkey_set"},
 }
