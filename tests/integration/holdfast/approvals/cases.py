@@ -195,6 +195,8 @@ def an_account(world):
 
 
 def _a_payment_file(world, missing_since):
+    # An earlier case's statement, which no connector reads here, would keep operators from ending the file.
+    world.harness.execute("DELETE FROM connector.added_files")
     world.harness.execute(
         "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
         f" folder, missing_since) VALUES (:file, 'ACC', 'EUR', false, now(), 'kept', '', {missing_since})",
