@@ -1160,7 +1160,8 @@ CREATE TABLE connector.statements (
     page_of text,
     is_first_page boolean DEFAULT true,
     is_last_page boolean DEFAULT true,
-    awaits_pages boolean DEFAULT false NOT NULL
+    awaits_pages boolean DEFAULT false NOT NULL,
+    starts_at timestamp without time zone
 );
 
 CREATE TABLE connector.transfers (

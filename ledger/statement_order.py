@@ -36,13 +36,24 @@ def in_order(
     """
     ordered: list[_S] = []
     by_day = sorted(statements, key=lambda statement: statement.last_day)
-    for day, of_day in groupby(by_day, key=lambda statement: statement.last_day):
+    days = [[*of_day] for _, of_day in groupby(by_day, key=lambda statement: statement.last_day)]
+    for of_day, of_next_day in pairwise([*days, []]):
+        day = of_day[0].last_day
         starts = [ordered[-1].closing_minor] if ordered else []
         previous_day = ordered[-1].last_day if ordered else date.min
         if opening_day is not None and previous_day <= opening_day < day:
             starts.append(opening_minor)
-        ordered += _order_day([*of_day], starts)
+        if of_next_day and _is_ring(of_day):
+            starts += [statement.opening_minor for statement in of_next_day]
+        ordered += _order_day(of_day, starts)
     return ordered
+
+
+def _is_ring(statements: Sequence[Extent]) -> bool:
+    """Whether a day ends with its opening balance, so that any of its statements could be the first."""
+    return len(statements) > 1 and Counter(statement.opening_minor for statement in statements) == Counter(
+        statement.closing_minor for statement in statements
+    )
 
 
 def _order_day(statements: list[_S], starts: Sequence[int | None]) -> list[_S]:

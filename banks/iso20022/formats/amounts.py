@@ -71,6 +71,17 @@ def in_zone(text: str, zone: tzinfo | None) -> str:
         return text
 
 
+def local_time(text: str, zone: tzinfo | None) -> datetime | None:
+    """Return a timestamp as the bank's clock shows it, and a date as its midnight; None for other text."""
+    local = in_zone(text, zone)
+    try:
+        return datetime.fromisoformat(local[:19] if local[10:11] in ("T", " ") else local[:10]).replace(
+            tzinfo=None
+        )
+    except ValueError:
+        return None
+
+
 def booked_at(day: date, written: str) -> datetime:
     """Return an entry's booking time: the bank's timestamp if it is on `day` in UTC, otherwise noon UTC.
 

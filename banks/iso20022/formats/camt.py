@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from datetime import date, timedelta, tzinfo
+from datetime import date, datetime, time, timedelta, tzinfo
 from pathlib import Path
 
 from lxml import etree
 
-from banks.iso20022.formats.amounts import WrongAmount, day_of, in_zone, minor_units
+from banks.iso20022.formats.amounts import WrongAmount, day_of, in_zone, local_time, minor_units
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
 from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.formats.references import given
@@ -47,6 +47,7 @@ class _Header:
     message_id: str = ""
     page: int = 1
     is_last_page: bool = True
+    created: str = ""
 
 
 def kind_of(path: Path) -> tuple[MessageKind, str]:
@@ -91,6 +92,7 @@ def read_statements(
                 message_id=fields.first("MsgId"),
                 page=page,
                 is_last_page=is_last_page,
+                created=fields.first("CreDtTm"),
             )
         elif name == _DETAIL:
             entry = next(element.iterancestors(f"{{*}}{_ENTRY}"), None)
@@ -181,6 +183,9 @@ def _statement(element: etree._Element, header: _Header, zone: tzinfo | None) ->
         closing_minor=_balance(closing, currency),
         id_opening_minor=_balance(id_opening, currency),
         states_period="FrToDt" in parts and day_of(parts["FrToDt"].first("FrDtTm", "FrDt")) is not None,
+        starts_at=_start(parts.get("FrToDt"), opening, zone),
+        ends_at=_end(parts.get("FrToDt"), closing, days[1], zone),
+        created_on=day_of(in_zone(text("CreDtTm") or header.created, zone)),
     )
     return _with_bai_balances(statement, [balance for _, balance in balances], parts.get("FrToDt"), zone)
 
@@ -259,6 +264,26 @@ def _days(
     return None if last is None else (min(first or last, last), last)
 
 
+def _start(span: Fields | None, opening: Fields | None, zone: tzinfo | None) -> datetime | None:
+    if span is not None and (start := local_time(span.first("FrDtTm", "FrDt"), zone)):
+        return start
+    dated = None if opening is None else local_time(opening.first("Dt/Dt", "Dt/DtTm"), zone)
+    if dated is None or dated.date() == date.max:
+        return None
+    # Banks date an opening balance either the day before or the first day.
+    return dated + timedelta(days=1) if dated.time() == time() else dated
+
+
+def _end(span: Fields | None, closing: Fields | None, last_day: date, zone: tzinfo | None) -> datetime | None:
+    end = None if span is None else local_time(span.first("ToDtTm", "ToDt"), zone)
+    if end is None and closing is not None:
+        end = local_time(closing.first("Dt/DtTm"), zone)
+    if end is not None and end.time() == time():
+        # Midnight names a whole day.
+        return datetime.combine(last_day, time.max)
+    return end
+
+
 def _entry(fields: Fields, statement: Statement, details: list[Detail], zone: tzinfo | None) -> Entry:
     currency = fields.first("Amt@Ccy") or statement.currency
     if statement.currency and currency != statement.currency:
@@ -313,6 +338,7 @@ def _detail(fields: Fields, entry_currency: str) -> Detail:
         currency=currency,
         is_credit=_DIRECTIONS.get(fields.first("CdtDbtInd")),
         code=_code(fields),
+        own_code=fields.first("BkTxCd/Prtry/Cd"),
         debtor=_party(fields, "Dbtr"),
         creditor=_party(fields, "Cdtr"),
         text=fields.all("RmtInf/Ustrd"),

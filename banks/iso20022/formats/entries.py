@@ -1,7 +1,7 @@
 """Statements and their entries as plain values, independent of file format and message version."""
 
 from dataclasses import dataclass, field
-from datetime import date
+from datetime import date, datetime
 from enum import StrEnum
 
 
@@ -58,6 +58,8 @@ class Detail:
     is_several: bool = False
     # The instruction id and proprietary references, which the payer may have chosen.
     other_ids: tuple[str, ...] = ()
+    # The bank's own code, where it gives one for the transaction and not for the entry.
+    own_code: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +158,11 @@ class Statement:
     without_bai: "Statement | None" = None
     # False if the bank does not say when it begins. `first_day` is then `last_day`, whatever entries it has.
     states_period: bool = True
+    # In the bank's time zone, if the bank states them. Without a period, it has all that was booked from the
+    # day after its opening balance's date, and perhaps more.
+    starts_at: datetime | None = None
+    ends_at: datetime | None = None
+    created_on: date | None = None
 
     @property
     def is_paged(self) -> bool:

@@ -22,10 +22,20 @@ ACCOUNT_MESSAGES = frozenset(
 
 
 class Unreadable(Exception):
-    """A file lacks or contradicts data needed for booking; the message names the line and element."""
+    """
+    A file lacks or contradicts data needed for booking.
 
-    def __init__(self, message: str, *, line: int | None = None) -> None:
-        super().__init__(f"line {line}: {message}" if line else message)
+    The cause names the line and element. `upload_remedy` replaces the remedy for an operator's upload, which
+    is in none of the connector's folders, and which the operator can export again.
+    """
+
+    def __init__(
+        self, cause: str, remedy: str = "", *, upload_remedy: str = "", line: int | None = None
+    ) -> None:
+        self.cause = f"line {line}: {cause}" if line else cause
+        self.remedy = remedy
+        self.upload_remedy = upload_remedy or remedy
+        super().__init__(f"{self.cause}: {remedy}" if remedy else self.cause)
 
 
 @dataclass(frozen=True, slots=True)

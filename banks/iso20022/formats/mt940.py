@@ -9,7 +9,7 @@ import logging
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import date, timedelta
+from datetime import date, datetime, time, timedelta
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -274,6 +274,7 @@ def _opened(header: Mapping[str, str], opening: _Balance, line: int) -> Statemen
         is_first_page=not opening.is_interim,
         opening_minor=opening.amount_minor,
         id_opening_minor=opening.amount_minor,
+        starts_at=datetime.combine(opening.day + timedelta(days=1), time()),
     )
 
 

@@ -8,7 +8,7 @@ by guesswork could book money twice.
 
 import json
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from functools import partial
@@ -26,6 +26,7 @@ from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.continuity import ReadStatement, adjoining, complete_statements
 from banks.iso20022.statements.contradictions import Export, lacks_booked_entries
+from banks.iso20022.statements.day_comparison import ComparedDays, DayComparison
 from banks.iso20022.statements.decisions import Rules
 from banks.iso20022.statements.duplicates import (
     BookedEntries,
@@ -45,7 +46,7 @@ from banks.iso20022.statements.lines import (
     version_id,
 )
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
-from banks.iso20022.statements.periods import Part, Period, divide, part_of_new_entry, part_of_repeat
+from banks.iso20022.statements.periods import GapPart, Part, Period, divide, part_of_new_entry, part_of_repeat
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.releases import EarlierFiles
 from banks.iso20022.statements.surveys import (
@@ -55,6 +56,7 @@ from banks.iso20022.statements.surveys import (
     refuse_imitated_entries,
     survey,
 )
+from banks.iso20022.statements.whole_days import is_end_of_day
 from infra.crypto.encryption import DecryptionFailed, Vault
 
 log = structlog.get_logger(__name__)
@@ -110,12 +112,13 @@ class StatementBook:
         rules = self._rules_of(connection, path, file)
         surveys = _as_first_read(surveys, rules)
         if not rules.as_release_0_11:
-            refuse_imitated_entries(surveys)
+            refuse_imitated_entries(surveys, as_release_0_12=rules.as_release_0_12)
         overlaps = Overlaps(connection, self._profile, file)
         if not rules.as_release_0_3:
             overlaps.compare(surveys)
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
         batches = in_batches(read_statements(path, self._profile))
+        ahead = _ReadAhead(connection, partial(read_statements, path, self._profile))
         for position, surveyed in enumerate(surveys):
             tally = overlaps.tallies[file].get(position)
             reading = _Reading(
@@ -127,13 +130,16 @@ class StatementBook:
                 file=file,
                 summary=summary,
                 tally=tally,
+                read_ahead=None if rules.as_release_0_12 else partial(ahead.entries_of, position),
             )
             reading.read(iter(batches.__next__, []))
+            if tally is not None and reading.compared.booked:
+                overlaps.overrule(tally, reading.compared.booked, reading.compared.new)
             if is_added:
                 reading.refuse_contradiction()
             summary.lines += reading.writer.lines
         for earlier, tallies in overlaps.tallies.items():
-            if earlier != file:
+            if earlier != file and any(tally.to_book for tally in tallies.values()):
                 self._book_proven(connection, earlier, tallies, summary, rules)
         overlaps.save()
         _complete_paged_statements(connection, summary)
@@ -153,6 +159,7 @@ class StatementBook:
             as_release_0_6="0.6" in releases,
             as_release_0_7="0.7" in releases,
             as_release_0_11="0.11" in releases,
+            as_release_0_12="0.12" in releases,
         )
 
     def _book_proven(
@@ -198,6 +205,28 @@ class StatementBook:
         summary.notes.append(f"{lines} lines booked from {file}, which this file shows to be no repeats")
 
 
+class _ReadAhead:
+    """A second reader of a file, which parses only as far as it is asked to."""
+
+    def __init__(
+        self, connection: Connection, read: Callable[[], Iterator[tuple[Statement, Entry | None]]]
+    ) -> None:
+        self._connection = connection
+        self._read = read
+        self._batches: Iterator[list[Entry]] | None = None
+        self._position = 0
+
+    def entries_of(self, position: int) -> Iterator[Entry]:
+        """Yield the booked entries of a statement that comes after those asked for so far."""
+        self._batches = self._batches or in_batches(self._read())
+        while self._position <= position:
+            for batch in iter(self._batches.__next__, []):
+                reading_store.keep_alive(self._connection)
+                if self._position == position:
+                    yield from batch
+            self._position += 1
+
+
 @dataclass(slots=True)
 class _Reading:
     """The state of booking one statement, report or notification; amounts are minor units."""
@@ -212,6 +241,13 @@ class _Reading:
     summary: _Summary
     # Decides about the entries without a bank id; None where they are identified by their line id alone.
     tally: Tally | None
+    # Reads its entries a second time; None where days are not compared by amount.
+    read_ahead: Callable[[], Iterable[Entry]] | None = None
+    comparison: DayComparison | None = None
+    compared: ComparedDays = field(default_factory=ComparedDays)
+    # The ids of the booked entries of the compared days, and the gaps that those days' new entries fill.
+    compared_names: set[str] = field(default_factory=set)
+    gaps: dict[date, list[GapPart]] = field(default_factory=dict)
     # If a statement is read again with more entries, the new entries get their own statement id.
     stored_id: str = ""
     before: store.Row | None = None
@@ -270,6 +306,7 @@ class _Reading:
                 # These lines are accounted for, so no other entry of this statement repeats them.
                 keys = {key for key, _ in self.tally.extract.entries}
                 self.known_names += [line for key in keys for line in self.tally.lines.get(key, ())]
+            self.known_names += self.compared_names
             for batch in batches:
                 self._book(batch)
             self.summary.is_booked = True
@@ -329,18 +366,39 @@ class _Reading:
                 row for row in nearby if row["awaits_pages"] and row["page_of"] == statement.statement_id
             ]
             self.other_pages = {row["statement_id"] for row in pages if row["last_day"] == statement.last_day}
-        self.overlapping = {row["statement_id"] for row in nearby} - self.separate - self.other_pages
-        self.overlapping |= {self._statement_id(day) for day in self.surveyed.days}
         other_currency = next(
             (row["currency"] for row in nearby if row["currency"] not in (statement.currency, "")), ""
         )
         if other_currency and self.surveyed.is_listed:
             raise Unreadable(
-                f"is in {statement.currency}, and this account's earlier statements are in {other_currency}:"
-                f" list its {other_currency} account first in the profile"
+                f"is in {statement.currency}, and this account's earlier statements are in {other_currency}",
+                f"list its {other_currency} account first in the profile",
             )
+        self._compare_days()
+        self.overlapping = {row["statement_id"] for row in nearby} - self.separate - self.other_pages
+        self.overlapping |= {self._statement_id(day) for day in self.surveyed.days}
         self.parts = self._divide()
+        self.gaps = {day: self._name_gaps(day) for day in self.compared.gaps}
         return not self._is_booked_in_another_format(nearby)
+
+    def _compare_days(self) -> None:
+        """Decide by their amounts the days that are booked already, if the statement has whole days."""
+        surveyed = self.surveyed
+        if self.read_ahead is None or not self._is_divisible:
+            return
+        self.comparison = DayComparison(
+            connection=self.connection,
+            surveyed=surveyed,
+            nearby=self.nearby,
+            rules=self.rules,
+            payer_of=self._payer_of,
+            read_ahead=self.read_ahead,
+        )
+        self.compared = self.comparison.compare(self.separate)
+        booked = [entry for of_day in self.compared.booked.values() for entry in of_day]
+        self.compared_names = {entry.name for entry in booked}
+        # A balance that recurs had made them seem to adjoin.
+        self.separate -= {entry.statement_id for entry in booked}
 
     @property
     def _is_divisible(self) -> bool:
@@ -348,13 +406,12 @@ class _Reading:
         statement = self.surveyed.statement
         if self.rules.as_release_0_11 or self._by_notifications or statement.is_paged:
             return False
-        opening = statement.opening_minor
-        return opening is not None and opening + self.surveyed.net_minor == statement.closing_minor
+        return self.surveyed.adds_up
 
     def _divide(self) -> list[Part]:
         """Return the statement's parts with their ids: only one, unless it overlaps stored statements."""
         statement = self.surveyed.statement
-        period = Period(statement.first_day, statement.last_day)
+        period = Period(self._first_day(), statement.last_day)
         if not self._is_divisible:
             return [Part(period, is_covered=True, statement_id=self.stored_id)]
         stored = {row["statement_id"]: Period(row["earliest_day"], row["last_day"]) for row in self.nearby}
@@ -365,16 +422,48 @@ class _Reading:
         if not earlier:
             last.period = period
         for part in earlier:
-            name = f"{part.period.first_day:%Y%m%d}..{part.period.last_day:%Y%m%d}"
-            versions = sum(statement_id.partition("~")[0] == name for statement_id in stored)
-            part.statement_id = version_id(name, versions + 1) if versions else name
+            part.statement_id = self._part_id(part.period)
         return parts
+
+    def _first_day(self) -> date:
+        """Return the first day that it covers: without a period, that of its first entry if possible."""
+        statement = self.surveyed.statement
+        if statement.states_period or self.rules.as_release_0_12 or self._by_notifications:
+            return statement.first_day
+        # An entry may be dated back to a day that an earlier statement has closed.
+        bounds = [
+            row["last_day"] + timedelta(days=1) for row in self.nearby if row["last_day"] < statement.last_day
+        ]
+        if statement.starts_at is not None and statement.starts_at.date() <= statement.last_day:
+            bounds.append(statement.starts_at.date() - timedelta(days=1))
+        return max([self.surveyed.earliest_day, *bounds]) if bounds else statement.first_day
+
+    def _part_id(self, period: Period, *, unstored: int = 0) -> str:
+        """Return a free id for these days, given how many further ones this statement has taken."""
+        name = f"{period.first_day:%Y%m%d}..{period.last_day:%Y%m%d}"
+        versions = unstored + sum(row["statement_id"].partition("~")[0] == name for row in self.nearby)
+        return version_id(name, versions + 1) if versions else name
+
+    def _name_gaps(self, day: date) -> list[GapPart]:
+        """Return a statement for each gap of a day, so that each opens with the balance before it."""
+        period = Period(day, day)
+        gaps = [
+            GapPart(
+                Part(period, is_covered=True, statement_id=self._part_id(period, unstored=number)),
+                gap.opening_minor,
+                Counter(gap.amounts_minor),
+            )
+            for number, gap in enumerate(self.compared.gaps[day])
+        ]
+        if gaps and self.parts[-1].period == period:
+            gaps[-1].part.statement_id = self.stored_id
+        return gaps
 
     def _is_booked_in_another_format(self, nearby: Sequence[store.Row]) -> bool:
         """Whether this statement's days were already booked from another format, before `book_by` changed.
 
-        Entry ids differ between formats, so duplicates would go undetected. A partial overlap raises
-        `Unreadable`.
+        Entry ids differ between formats, so only days that are compared by amount can be told from new ones.
+        Any other partial overlap raises `Unreadable`.
         """
         statement = self.surveyed.statement
         others = [
@@ -386,16 +475,28 @@ class _Reading:
             and row["earliest_day"] <= statement.last_day
             and self.surveyed.earliest_day <= row["last_day"]
         ]
-        if not others:
+        comparison = self.comparison
+        if not others or (comparison and all(comparison.accounts_for(row, self.compared) for row in others)):
             return False
         message = (
             f"statement {statement.statement_id} overlaps days that were booked from {others[0]['format']}"
         )
-        if statement.opening_minor is not None and not (
+        has_their_balances = statement.opening_minor is None or (
             any(row["opening_minor"] == statement.opening_minor for row in others)
             and any(row["closing_minor"] == statement.closing_minor for row in others)
-        ):
-            raise Unreadable(f"{message}; ask the bank for a statement of the other days only")
+        )
+        # The entries of its other days may net zero.
+        has_other_days = not self.rules.as_release_0_12 and not all(
+            any(row["earliest_day"] <= day <= row["last_day"] for row in others)
+            for day in self.surveyed.days
+            if self.surveyed.earliest_day <= day <= statement.last_day
+        )
+        if has_other_days or not has_their_balances:
+            raise Unreadable(
+                message,
+                "ask the bank for a statement of the other days only",
+                upload_remedy="export only the other days",
+            )
         self.summary.notes.append(f"{message}, and is not booked again")
         return True
 
@@ -412,6 +513,12 @@ class _Reading:
         booked = self._booked_entries(entries) if len(stored) < len(names) else None
         new = []
         for index, entry in indexed.items():
+            if (repeat := self.compared.repeats.get(index)) is not None:
+                if tally is not None and not tally.is_repeated(index):
+                    tally.record(index, repeat.name)
+                self.known[repeat.statement_id] += 1
+                self._note_repeat(entry)
+                continue
             if index not in names:
                 self.counted += 1
                 self._note_repeat(entry)
@@ -424,7 +531,7 @@ class _Reading:
             if tally is not None:
                 tally.record(index, name)
             if earlier is None:
-                part = part_of_new_entry(self.parts, entry.booked_on)
+                part = self._part_of_new_entry(entry)
                 self.new_days.add(entry.booked_on)
                 part.new += 1
                 part.net_minor += entry.signed_minor
@@ -435,6 +542,15 @@ class _Reading:
                 self._note_repeat(entry)
         with_breakdowns = self.surveyed.book_by is EntryFormat.STATEMENT and not self.rules.as_release_0_2
         self.writer.book(new, with_breakdowns=with_breakdowns)
+
+    def _part_of_new_entry(self, entry: Entry) -> Part:
+        part = part_of_new_entry(self.parts, entry.booked_on)
+        for gap in self.gaps.get(entry.booked_on, ()):
+            if gap.wanted[entry.signed_minor]:
+                gap.wanted[entry.signed_minor] -= 1
+                part.known_minor += entry.signed_minor
+                return gap.part
+        return part
 
     def _note_repeat(self, entry: Entry) -> None:
         self.repeats_minor.append(entry.signed_minor)
@@ -449,22 +565,38 @@ class _Reading:
         while pending:
             for index in pending:
                 name = self._next_id(entries[index])
-                if tally is None or not tally.is_repeated(index):
-                    # The count has proven a further booking, so it needs an id that is still free.
-                    while tally is not None and name in tally.names:
+                if not self._is_repeat(index):
+                    # Amounts or the count prove a further booking, so it needs an id that is still free.
+                    while name in self.compared_names or (tally is not None and name in tally.names):
                         name = self._next_id(entries[index])
                     names[index] = name
             pending = [index for index in pending if index in names]
             asked = [names[index] + ending for index in pending for ending in FIRST_LINES]
             found = reading_store.find_stored(self.connection, asked)
             stored |= {line.partition(".")[0]: found[line] for line in reversed(asked) if line in found}
-            # An identical entry on another page is a further booking, and takes the next ordinal.
             pending = [
                 index
                 for index in pending
-                if stored.get(names[index]) in self.other_pages and not has_bank_id(entries[index])
+                if names[index] in stored and self._is_further_booking(entries[index], stored[names[index]])
             ]
         return names, {name: stored[name] for name in names.values() if name in stored}
+
+    def _is_repeat(self, index: int) -> bool:
+        """Whether amounts or the count show that an entry is booked already."""
+        if index in self.compared.repeats:
+            return True
+        return index not in self.compared.new and self.tally is not None and self.tally.is_repeated(index)
+
+    def _is_further_booking(self, entry: Entry, statement_id: str) -> bool:
+        """Whether an entry only shares its id with one of that statement, and so takes the next ordinal."""
+        if statement_id in self.other_pages:
+            return not has_bank_id(entry)
+        comparison = self.comparison
+        return (
+            statement_id in self.separate
+            and comparison is not None
+            and comparison.is_apart_from(statement_id)
+        )
 
     def _next_id(self, entry: Entry) -> str:
         surveyed = self.surveyed
@@ -547,6 +679,8 @@ class _Reading:
         ):
             self.summary.warnings.append(warning)
         self._check_revision()
+        for gap in (gap for of_day in self.gaps.values() for gap in of_day if gap.part.new):
+            self._store(gap.part, gap.opening_minor, gap.opening_minor + gap.part.net_minor)
         *earlier, last = self.parts
         for part in earlier:
             closing = (opening or 0) + part.known_minor + part.net_minor
@@ -554,7 +688,8 @@ class _Reading:
                 self._store(part, opening, closing)
             opening = closing
         # After a gap it is stored even without new entries, so that the gap raises an alert.
-        is_after_gap = self.tally is not None and self.tally.is_after_gap
+        decided = {day.isoformat() for day in self.compared.booked}
+        is_after_gap = self.tally is not None and not self.tally.days_after_gap <= decided
         closing_minor = statement.closing_minor
         if last.new or self._adds_days(last, closing_minor) or is_after_gap or self._is_further_statement():
             self._store(last, opening, closing_minor)
@@ -608,6 +743,7 @@ class _Reading:
             "is_first_page": statement.is_first_page,
             "is_last_page": statement.is_last_page,
             "awaits_pages": statement.is_paged,
+            "starts_at": None if self.rules.as_release_0_12 else statement.starts_at,
         }
         store.insert_rows(self.connection, "statements", [row], returning="statement_id")
         if statement.is_paged:
@@ -617,7 +753,7 @@ class _Reading:
 
     def refuse_contradiction(self) -> None:
         """After `read`, refuse a statement that has new entries in place of some that are booked."""
-        if not self.new_days or self._by_notifications:
+        if self.new_days <= self.compared.booked.keys() or self._by_notifications:
             return
         statement = replace(self._as_read(), first_day=self.surveyed.earliest_day)
         is_page = self.surveyed.statement.is_paged
@@ -645,8 +781,9 @@ class _Reading:
         if lacks_booked_entries(export, stored, booked):
             raise Unreadable(
                 f"statement {self.surveyed.statement.statement_id} lacks entries that are booked from"
-                f" {first_day} to {last_day}, and has others, so it may book them twice: export whole"
-                " days again yourself; if that is refused too, export only the days that are missing"
+                f" {first_day} to {last_day}, and has others, so it may book them twice",
+                "export whole days again yourself; if that is refused too, export only the days that are"
+                " missing",
             )
 
     def _check_revision(self) -> None:
@@ -656,6 +793,8 @@ class _Reading:
         if before is None or before["statement_id"] in self.separate:
             return
         statement = self.surveyed.statement
+        if self.comparison is not None and _has_other_times(statement, before):
+            return
         is_revised = statement.opening_minor == before["opening_minor"] and (
             statement.closing_minor != before["closing_minor"]
         )
@@ -685,6 +824,13 @@ class _Reading:
                     if start is not None and start not in starts and start + part.net_minor in starts:
                         return start, start + part.net_minor
         return usual, closing
+
+
+def _has_other_times(statement: Statement, namesake: store.Row) -> bool:
+    """Whether a statement under a stored one's id is of another period, as at banks that give all one id."""
+    starts = {statement.starts_at, namesake["starts_at"]}
+    starts_otherwise = None not in starts and len(starts) > 1
+    return starts_otherwise or (statement.ends_at is not None and not is_end_of_day(statement.ends_at))
 
 
 def _complete_paged_statements(connection: Connection, summary: _Summary) -> None:

@@ -101,6 +101,8 @@ class Rules:
     as_release_0_7: bool = False
     # For a file of release 0.11 or earlier, which is read by that release's rules.
     as_release_0_11: bool = False
+    # For a file of release 0.12 or earlier, which compared no days by amount, and read wrongly encoded files.
+    as_release_0_12: bool = False
 
     @classmethod
     def of(cls, profile: Profile) -> Self:
@@ -540,9 +542,12 @@ class _Explanation:
 
     def _coded_cost(self, detail: Detail) -> DebitKind | None:
         sub_families = {code.rpartition("/")[2] for code in (self.entry.code, detail.code)}
-        if sub_families & _CHARGES or self.entry.own_code in self.rules.charge_codes:
+        own_codes = {self.entry.own_code}
+        if detail.own_code and not self.rules.as_release_0_12:
+            own_codes.add(detail.own_code)
+        if sub_families & _CHARGES or not own_codes.isdisjoint(self.rules.charge_codes):
             return DebitKind.CHARGE
-        if sub_families & _INTEREST or self.entry.own_code in self.rules.interest_codes:
+        if sub_families & _INTEREST or not own_codes.isdisjoint(self.rules.interest_codes):
             return DebitKind.INTEREST
         return None
 

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import date
+from typing import NamedTuple
 
 from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.references import ALSO_QUOTED, MAX_REFERENCE, MAX_TEXT, text_of
@@ -99,6 +100,15 @@ def references_of(entry: Entry) -> list[str]:
 
 def _is_distinctive(reference: str) -> bool:
     return len(reference.lstrip("0")) >= _MIN_ENTRY_REFERENCE
+
+
+class BookedAmount(NamedTuple):
+    """A bank entry that is already stored, with the total of its lines."""
+
+    name: str
+    statement_id: str
+    booked_on: date
+    signed_minor: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -441,10 +441,10 @@ def version_id(statement_id: str, version: int) -> str:
 
 
 def _breakdown_digest(encoded: bytes) -> str:
-    """Hash an encoded entry without the field that release 0.7 added, to recognise stored copies."""
+    """Hash an encoded entry without the fields that later releases added, to recognise stored copies."""
     entry = msgspec.json.decode(encoded)
     for detail in entry["details"]:
-        del detail["other_ids"]
+        del detail["other_ids"], detail["own_code"]
     return hashlib.sha256(msgspec.json.encode(entry)).hexdigest()[:32]
 
 

@@ -1,6 +1,6 @@
 """Compares a file's statements with those read before, to book each entry without a bank id once."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
@@ -34,7 +34,7 @@ class Tally:
     """Which of one statement's entries without a bank id are to be booked, by index."""
 
     extract: Extract
-    to_book: Collection[int]
+    to_book: set[int]
     # The ids of the booked lines, by content key and all together; shared by the account's statements.
     lines: dict[str, set[str]]
     names: set[str]
@@ -42,8 +42,8 @@ class Tally:
     is_earlier: bool
     # Whether the statements that were read under its id show another period, rather than other entries.
     is_other_period: bool = True
-    # Whether it has entries in doubt, and ends with a balance that no other statement shows.
-    is_after_gap: bool = False
+    # The ISO dates of its entries in doubt, if it ends with a balance that no other statement shows.
+    days_after_gap: set[str] = field(default_factory=set)
     is_read: bool = False
 
     def key(self, index: int) -> str:
@@ -71,6 +71,8 @@ class Overlaps:
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     _accounts: dict[Extract, str] = field(default_factory=dict)
+    # By account and content key: the extracts that show an entry in doubt.
+    _doubts: dict[str, dict[str, list[Extract]]] = field(default_factory=dict)
 
     def compare(self, surveys: Sequence[Survey]) -> None:
         """Fill `tallies` for the statements that entries are booked from."""
@@ -88,8 +90,28 @@ class Overlaps:
         for account, extracts in by_account.items():
             self._compare(account, extracts, states_periods=account not in without_period)
 
+    def overrule(self, tally: Tally, days: Collection[date], new: Collection[int]) -> None:
+        """Note that amounts have decided these days of a statement, and found the entries `new`."""
+        account = self._accounts[tally.extract]
+        decided = {day.isoformat() for day in days}
+        doubts = self._doubts[account]
+        self._doubts[account] = {key: doubts[key] for key in doubts if day_of_key(key) not in decided}
+        # No later count may book its repeats after all.
+        tally.extract.is_bookable = False
+        # The count may have meant to book a new entry from another statement that shows it.
+        booked_here = Counter(tally.key(index) for index in new if tally.is_repeated(index))
+        for other in (other for of_file in self.tallies.values() for other in of_file.values()):
+            if other.is_read or self._accounts[other.extract] != account:
+                continue
+            for index in sorted(other.to_book):
+                if booked_here[other.key(index)]:
+                    booked_here[other.key(index)] -= 1
+                    other.to_book.remove(index)
+
     def save(self) -> None:
-        """Store what the statements showed and which entries were booked from them."""
+        """Store what the statements showed and which entries were booked from them, and report doubts."""
+        for doubts in self._doubts.values():
+            self._report(doubts)
         tallies = [tally for of_file in self.tallies.values() for tally in of_file.values() if tally.is_read]
         extract_store.write_extracts(
             self.connection, [(self._accounts[tally.extract], tally.extract) for tally in tallies]
@@ -117,7 +139,7 @@ class Overlaps:
         names = {line for extract in old for _, line in extract.lines}
         for extract in dict.fromkeys([*new, *count.to_book]):
             tally = Tally(
-                extract, count.to_book.get(extract, ()), lines, names, is_earlier=extract.file != self.file
+                extract, count.to_book.get(extract, set()), lines, names, is_earlier=extract.file != self.file
             )
             if not tally.is_earlier:
                 namesakes = by_name[extract.name]
@@ -127,15 +149,20 @@ class Overlaps:
             self.tallies[extract.file][extract.position] = tally
             self._accounts[extract] = account
         doubts = count.doubts
-        last_showing = {showing[-1] for showing in doubts.values()}
-        if doubted := [extract for extract in last_showing if extract.file == self.file]:
-            balances = {balance for extract in old for balance in extract.balances}
-            for extract in doubted:
-                is_new = extract.closing_minor not in balances and not extract.is_paged
-                self.tallies[extract.file][extract.position].is_after_gap = is_new
+        self._note_gaps(doubts, old)
         elsewhere = {key for key, showing in doubts.items() if showing[-1].file != self.file}
         reported = count_entries(old, elsewhere.__contains__, keep_alive).doubts if elsewhere else {}
-        self._report({key: showing for key, showing in doubts.items() if key not in reported})
+        self._doubts[account] = {key: showing for key, showing in doubts.items() if key not in reported}
+
+    def _note_gaps(self, doubts: dict[str, list[Extract]], old: Sequence[Extract]) -> None:
+        doubted = defaultdict(set)
+        for key, showing in doubts.items():
+            if showing[-1].file == self.file:
+                doubted[showing[-1]].add(day_of_key(key))
+        balances = {balance for extract in old for balance in extract.balances} if doubted else set()
+        for extract, doubted_days in doubted.items():
+            if extract.closing_minor not in balances and not extract.is_paged:
+                self.tallies[extract.file][extract.position].days_after_gap = doubted_days
 
     def _report(self, doubts: dict[str, list[Extract]]) -> None:
         by_day = defaultdict(list)

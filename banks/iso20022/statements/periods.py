@@ -6,6 +6,7 @@ is stored as a statement of the days between, with the balances of those days.
 """
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import date, timedelta
@@ -33,6 +34,16 @@ class Part:
     new: int = 0
     net_minor: int = 0
     known_minor: int = 0
+
+
+@dataclass(slots=True)
+class GapPart:
+    """The new entries that fill one gap between the stored statements of a day."""
+
+    part: Part
+    opening_minor: int
+    # The signed amounts that it still lacks.
+    wanted: Counter[int]
 
 
 def divide(period: Period, overlapping: Collection[Period], stored: Collection[Period]) -> list[Part]:

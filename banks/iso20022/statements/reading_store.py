@@ -12,7 +12,7 @@ from banks.iso20022.payments.store import Row
 from banks.iso20022.payments.upload_store import is_cancelled_sql
 from banks.iso20022.statements.continuity import ReadStatement
 from banks.iso20022.statements.decisions import BookedCredit, Known, OurTransfer
-from banks.iso20022.statements.duplicates import BookedEntry
+from banks.iso20022.statements.duplicates import BookedAmount, BookedEntry
 from infra.postgres.lookups import lookup_sql
 
 _TRANSFER = """
@@ -228,6 +228,21 @@ def find_booked_entries(
     return [BookedEntry(**row) for row in rows]
 
 
+def find_booked_amounts(connection: Connection, account: str, statement_id: str) -> list[BookedAmount]:
+    """Return a statement's entries in the order of booking, without lines that only offset each other."""
+    rows = connection.execute(
+        text("""
+            SELECT name, min(booked_on) AS booked_on, CAST(sum(signed) AS bigint) AS signed_minor
+            FROM connector.lines, split_part(statement_line, '.', 1) AS name,
+                LATERAL (SELECT CASE WHEN is_credit THEN amount_minor ELSE -amount_minor END AS signed) AS s
+            WHERE account = :account AND statement_id = :id
+            GROUP BY name HAVING sum(signed) <> 0 ORDER BY min(seq)
+        """),
+        {"account": account, "id": statement_id},
+    )
+    return [BookedAmount(name, statement_id, day, signed_minor) for name, day, signed_minor in rows]
+
+
 # --- batches and their breakdowns ---
 
 
@@ -408,7 +423,7 @@ def find_statements_between(
     """
     Return an account's statements and pages that cover any of these days, in the order of reading.
 
-    One without a period covers the days from its first entry on; that day is added as `earliest_day`.
+    One that does not say when it begins covers the days from its first entry on: that is `earliest_day`.
     """
     rows = connection.execute(
         text("""
@@ -419,6 +434,7 @@ def find_statements_between(
                   AND first_day < last_day
                 GROUP BY file, last_day
             ) AS e ON (e.file, e.last_day, s.last_day) = (s.file, s.last_day, s.first_day)
+                AND (s.starts_at IS NULL OR s.starts_at >= s.last_day + 1)
             WHERE s.account = :account AND s.last_day >= :first AND least(s.first_day, e.first_day) <= :last
             ORDER BY s.read_at
         """),

@@ -25,7 +25,7 @@ READING_ORDER: Final = ".reading-order"
 # In `done`, which neither the bank nor its client writes: the files that have passed the PGP checks.
 VERIFIED: Final = ".verified"
 
-_RELEASES: Final = ("0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.11")
+_RELEASES: Final = ("0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.11", "0.12")
 
 _Files = dict[str, os.stat_result]
 
@@ -54,6 +54,7 @@ class EarlierFiles:
             ("0.6", Gate.RELEASE_0_7, partial(self._read_so_far, path, name)),
             ("0.7", Gate.RELEASE_0_8, partial(self._read_so_far, path, name)),
             ("0.11", Gate.RELEASE_0_12, partial(self._read_so_far, path, name)),
+            ("0.12", Gate.RELEASE_0_13, partial(self._read_so_far, path, name)),
         ):
             if release not in self._sizes and (self._note(release).exists() or gate.is_open(connection)):
                 self._load(release, find)

@@ -43,8 +43,11 @@ class Survey:
     currencies: set[str] = field(default_factory=set)
     # The entries that are booked, in the file's order.
     movements: list[Movement] = field(default_factory=list)
-    # For MT940: the line in the file of each of these.
+    # The booking day of each of these and, for MT940, its line in the file.
+    movement_days: list[date] = field(default_factory=list)
     movement_lines: list[int] = field(default_factory=list)
+    # False if an entry has only a value date, or a booking date that can't be read.
+    has_booking_days: bool = True
     # Warnings about individual entries, with their line numbers in the file.
     oddities: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
 
@@ -53,12 +56,14 @@ class Survey:
         return sum(self.by_day.values())
 
     @property
-    def earliest_day(self) -> date:
-        """
-        The first day on which it may overlap another statement: without a period, that of its first entry.
+    def adds_up(self) -> bool:
+        """Whether it has both balances, and its entries lead from one to the other."""
+        opening = self.statement.opening_minor
+        return opening is not None and opening + self.net_minor == self.statement.closing_minor
 
-        Use it for nothing else. Ids, bank days and the published period follow `Statement.first_day`.
-        """
+    @property
+    def earliest_day(self) -> date:
+        """The first day on which it may overlap another: without a period, that of its first entry."""
         statement = self.statement
         return statement.first_day if statement.states_period else min([statement.first_day, *self.days])
 
@@ -80,6 +85,9 @@ class Survey:
         self.entries += 1
         if entry.amount_minor:
             self.movements.append((content_key(entry), entry.signed_minor))
+            self.movement_days.append(entry.booked_on)
+            if entry.written_day is None or entry.unreadable_day:
+                self.has_booking_days = False
             if self.statement.format is EntryFormat.MT940:
                 self.movement_lines.append(entry.line)
         self.currencies.add(entry.currency)
@@ -111,26 +119,28 @@ def balance_warning(
     return None
 
 
-def refuse_imitated_entries(surveys: Sequence[Survey]) -> None:
+def refuse_imitated_entries(surveys: Sequence[Survey], *, as_release_0_12: bool = False) -> None:
     """
     Refuse MT940 in which a payer's text may have been read as an entry.
 
     Where a bank wraps a text just before `:61:`, only the balances show that the line is no entry.
 
     Raises:
-        Unreadable: a statement or page does not add up, but would without one of its entries.
+        Unreadable: a statement or page does not add up; for release 0.12, only if one entry is to blame.
     """
     of_mt940 = (surveyed for surveyed in surveys if surveyed.statement.format is EntryFormat.MT940)
     for _, with_same_balances in groupby(of_mt940, key=_name_and_balances):
         pages = [*with_same_balances]
-        unbalanced = [page for page in pages if _excess_minor([page])]
+        suspects = [[page] for page in pages if _excess_minor([page])]
         # Some banks repeat a statement's balances on each of its pages.
-        if unbalanced and all(page.statement.is_paged for page in pages):
+        if suspects and all(page.statement.is_paged for page in pages):
             if not _excess_minor(pages):
                 continue
-            _refuse_excess_entry(pages)
-        for page in unbalanced:
-            _refuse_excess_entry([page])
+            suspects.insert(0, pages)
+        for suspect in suspects:
+            _refuse_excess_entry(suspect)
+        if suspects and not as_release_0_12:
+            raise _does_not_add_up(suspects[0])
 
 
 def _name_and_balances(surveyed: Survey) -> tuple[str, str, int | None, int | None]:
@@ -160,12 +170,32 @@ def _refuse_excess_entry(pages: Sequence[Survey]) -> None:
     named = ", ".join(map(str, lines[:_NAMED_SUSPECTS]))
     if more := len(lines[_NAMED_SUSPECTS:]):
         named += f" and {more} more"
-    raise Unreadable(
+    raise _imitation(
         f"statement {statement.statement_id} does not add up, but would without {suspects} {named}"
         f" ({decimal_text(excess_minor, statement.currency)} {statement.currency}), which may be a payer's"
-        " text. Compare with the account at the bank. If the bank has no such entry, put a space before its"
-        " :61: in the refused file and run `holdfast bank files retry`; otherwise ask for a corrected"
-        " statement"
+        " text"
+    )
+
+
+def _does_not_add_up(pages: Sequence[Survey]) -> Unreadable:
+    statement = pages[0].statement
+    difference = decimal_text(-_excess_minor(pages), statement.currency)
+    return _imitation(
+        f"statement {statement.statement_id} does not add up (its balances and its entries differ by"
+        f" {difference} {statement.currency}), so payers' texts may have been read as entries",
+        otherwise=", with all its pages in one file" if statement.is_paged else "",
+    )
+
+
+def _imitation(cause: str, *, otherwise: str = "") -> Unreadable:
+    compare = (
+        "compare with the account at the bank. If the bank has no such entry, put a space before its :61:"
+    )
+    correct = f"otherwise ask for a corrected statement{otherwise}"
+    return Unreadable(
+        cause,
+        f"{compare} in the refused file and run `holdfast bank files retry`; {correct}",
+        upload_remedy=f"{compare} in the file and add that; {correct}",
     )
 
 

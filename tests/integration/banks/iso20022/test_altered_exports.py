@@ -71,14 +71,13 @@ ALTERED = {
 
 
 @pytest.mark.parametrize("name", ALTERED)
-def test_altered_statement_is_refused_even_when_retried(bank, add, name):
+def test_altered_statement_books_nothing_even_when_retried(bank, add, name):
     add(iso.statement([LARGE, SMALL], "0", "300"))
     add(ALTERED[name])
     bank.execute("UPDATE connector.received_files SET state = 'retry' WHERE state = 'refused'")
     bank.read_added()
     assert bank.amounts() == [20_000, 10_000]
-    [refusal] = refusals(bank)
-    assert "export only the days" in refusal
+    assert ["export only the days" in refusal for refusal in refusals(bank)] == [True] * ("batch" in name)
 
 
 @pytest.mark.parametrize("form", ["camt.053", "mt940"])

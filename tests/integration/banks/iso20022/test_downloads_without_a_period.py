@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.banks.iso20022.connector_process import environment, running
+from tests.integration.banks.iso20022.exported_ranges import breaks
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.statement_files import balance, block, camt053, entry, mt940, tx
 
@@ -59,17 +60,26 @@ def test_overlapping_entries_are_booked_once_if_opening_balances_carry_the_downl
     assert amounts(bank) == ALL
 
 
-def test_statement_without_a_period_covers_only_its_closing_day(bank):
-    bank.send(download(1, 10))
-    assert bank.query("SELECT first_day FROM connector.statements") == [date(2026, 12, 10)]
+def test_day_whose_entries_are_booked_is_not_missing(bank):
+    bank.send(download(1, 1), download(2, 10))
+    assert bank.query("SELECT max(first_day) FROM connector.statements") == [date(2026, 12, 2)]
+    assert breaks(bank) == []
+
+
+def test_entry_that_is_dated_back_does_not_reopen_a_closed_day(bank):
+    bank.send(
+        download(1, 2), download(3, 4, opening_day=4).replace(b"04</Dt></BookgDt>", b"02</Dt></BookgDt>")
+    )
+    assert bank.query("SELECT max(first_day) FROM connector.statements") == [date(2026, 12, 3)]
+    assert amounts(bank) == [1100, 1200, 1400]
 
 
 def test_days_that_were_booked_from_mt940_are_not_booked_again(bank):
     bank.configure('book_by = "mt940"')
     bank.send(mt940("0", "11", ":61:2612181218C11,NTRFNONREF", ":86:ACME-100011").replace(b"1218", b"1201"))
     bank.configure()
-    assert "overlaps days that were booked from mt940" in bank.send(download(1, 10))
-    assert amounts(bank) == [1100]
+    bank.send(download(1, 18))
+    assert amounts(bank) == ALL
 
 
 def test_files_read_by_version_0_7_publish_same_entries_after_restore(bank):

@@ -84,7 +84,7 @@ def test_overlapping_export_omitting_booked_entry_is_refused_even_if_starting_la
     send(bank, "camt.053", [(14, 17)], with_bank_ids(HISTORY))
     send(bank, "camt.053", [(15, 17)], with_bank_ids(HISTORY[:5]))
     [reason] = bank.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")
-    assert "with 3 entries of which it now has 2" in reason
+    assert "lacks entries that are booked for 2026-12-17 (1, such as 40.00 EUR)" in reason
 
 
 @pytest.mark.parametrize("form", FORMATS)

@@ -101,10 +101,22 @@ def test_a_statement_twice_in_one_file_is_not_refused(bank):
     assert bank.booked() == [(2500, "ACME-100002")]
 
 
-def test_balance_mismatch_without_a_suspect_entry_is_only_a_warning(bank):
-    summary = bank.send(mt940("0", "26", CREDIT, ":86:ACME-100002"))
-    assert "warning: statement 7 does not add up" in summary
-    assert bank.booked() == [(2500, "ACME-100002")]
+def test_mt940_with_two_injected_credits_is_refused_until_both_are_corrected(bank):
+    second = (*PENNY, ":61:261218C500,00NTRF", ":86:ACME-100002")
+    imitated = mt940("0", "0.02", *IMITATED, *second)
+    reason = bank.send(imitated)
+    assert "differ by -1400.00 EUR" in reason
+    assert "put a space before its :61:" in reason
+    assert bank.booked() == []
+    bank.send(
+        imitated.replace(b":61:261218C900", b" :61:261218C900").replace(b":61:261218C5", b" :61:261218C5")
+    )
+    assert [amount for amount, _ in bank.booked()] == [1, 1]
+
+
+def test_page_that_repeats_the_statements_balances_is_refused_without_the_others(bank):
+    assert "with all its pages in one file" in bank.send(mt940("0", "30", CREDIT, number="1/1", ends="FM"))
+    assert bank.booked() == []
 
 
 def test_camt_balance_mismatch_only_warns_even_if_one_entry_explains_it(bank):

@@ -106,9 +106,9 @@ def test_one_servicer_reference_with_two_transaction_ids_is_two_entries(bank):
     assert len(bank.booked()) == 2
 
 
-def test_entry_repeated_in_the_next_statement_is_skipped_and_reported(bank):
+def test_entry_repeated_in_a_next_statement_that_does_not_add_up_is_skipped(bank):
     repeated = entry("5.00", reference="R-1")
-    sentence = bank.send(statement("0", "5", repeated), statement("5", "10", repeated, id_="S-2"))
+    sentence = bank.send(statement("0", "5", repeated), statement("5", "12", repeated, id_="S-2"))
     assert "1 entries were not booked, because an adjoining statement" in sentence
 
 
@@ -415,10 +415,10 @@ def test_a_day_in_two_formats_is_booked_once(bank, book_by):
 def test_a_change_of_format_does_not_book_a_day_again(bank):
     bank.send(statement("0", "10", entry("10.00", tx("10.00", A))))
     bank.configure('book_by = "mt940"')
-    assert "is not booked again" in bank.send(mt940("0", "10", *MT940_CREDIT))
-    assert "ask the bank for a statement of the other days" in bank.send(mt940("0", "20", *MT940_CREDIT * 2))
-    bank.send(mt940("10", "20", *MT940_CREDIT, number="8"))
-    assert bank.closed() == [(0, 1000), (1000, 2000)]
+    assert bank.send(mt940("0", "10", *MT940_CREDIT)).startswith("0 lines booked")
+    assert bank.send(mt940("0", "20", *MT940_CREDIT * 2)).startswith("1 lines booked")
+    bank.send(mt940("20", "30", *MT940_CREDIT, number="8"))
+    assert bank.closed() == [(0, 1000), (1000, 2000), (2000, 3000)]
     assert bank.breaks() == []
 
 
