@@ -9,7 +9,7 @@ from itertools import islice
 from typing import IO, Final, Literal, Protocol
 
 from banks.iso20022.formats.amounts import WrongAmount, minor_units
-from banks.iso20022.formats.detection import read_text
+from banks.iso20022.formats.lenient_text import read_text
 from banks.iso20022.formats.messages import Unreadable
 from schemas.currencies import CURRENCY_DIGITS
 

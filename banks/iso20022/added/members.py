@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from banks.iso20022.formats.camt import kind_of
-from banks.iso20022.formats.detection import Format, format_of
+from banks.iso20022.formats.detection import EXPORT_INSTEAD, Format, format_of
 from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.formats.xml_files import has_mixed_messages
 from banks.iso20022.statements.added_names import added_name
@@ -31,7 +31,6 @@ _MAX_MEMBERS: Final = 1_000
 # An archive, however nested, and then XML with messages of several kinds.
 _MAX_DEPTH: Final = 2
 _MAX_NAME: Final = 100
-_EXPORT_INSTEAD: Final = "export the statement as camt.053 (XML) or MT940"
 
 
 class Refused(Exception):
@@ -59,7 +58,7 @@ def refusing(path: Path) -> Iterator[None]:
     try:
         yield
     except Unreadable as error:
-        raise Refused(f"{path.name}: {error}") from None
+        raise Refused(": ".join(filter(None, (path.name, error.cause, error.upload_remedy)))) from None
     except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
         raise Refused(f"{path.name}: cannot be read ({type(error).__name__}): export it again") from None
 
@@ -108,7 +107,7 @@ def _members_of(path: Path, *, depth: int) -> Iterator[Member]:
             yield Member(path, kind, hashlib.sha256(path.read_bytes()).hexdigest())
             return
         if depth > _MAX_DEPTH:
-            raise Unreadable(f"has messages inside one another: {_EXPORT_INSTEAD}")
+            raise Unreadable("has messages inside one another", EXPORT_INSTEAD)
         for file in _unpack(path):
             yield from _members_of(file, depth=depth + 1)
 
@@ -124,10 +123,7 @@ def _unpack(path: Path) -> list[Path]:
 
 
 def _kind_of(path: Path) -> MessageKind:
-    try:
-        kind, _ = kind_of(path)
-    except Unreadable as error:
-        raise Unreadable(f"{error}: {_EXPORT_INSTEAD}") from None
+    kind, _ = kind_of(path)
     if kind is MessageKind.RETURN:
         raise Unreadable("announces returns (pacs.004): leave it out, since the statement has them too")
     return kind
@@ -136,12 +132,10 @@ def _kind_of(path: Path) -> MessageKind:
 def _format_of(path: Path) -> Format:
     try:
         return format_of(path)
-    except Unreadable as error:
+    except Unreadable:
         if recognise(path) is not None:
             raise Unreadable(
                 "is a payment provider's report: leave it out, and let the connector fetch it or find it in"
                 " its folder `in`"
             ) from None
-        # The reader's remedies are about the bank's deliveries.
-        cause, _, _ = str(error).partition(": ")
-        raise Unreadable(f"{cause}: {_EXPORT_INSTEAD}, and leave other files out of a ZIP") from None
+        raise

@@ -127,7 +127,7 @@ class Previewer:
         surveys = survey(member.path, self._profile, self._count_entry, details=True)
         for surveyed in surveys:
             _require_booked_format(surveyed)
-        _refuse_imitated_entries(surveys)
+        refuse_imitated_entries(surveys)
         if self._added_at is not None:
             statements = [surveyed.statement for surveyed in surveys]
             require_ended_days(member.path, statements, self._added_at, self._profile.days.zone)
@@ -168,17 +168,6 @@ def _require_booked_format(surveyed: Survey) -> None:
             f"is {given}, and would book nothing, because `book_by` in the bank profile is {book_by}: export"
             f' {book_by}, or if the bank has none, set `book_by = "{given}"` and restart the connector'
         )
-
-
-def _refuse_imitated_entries(surveys: Sequence[Survey]) -> None:
-    try:
-        refuse_imitated_entries(surveys)
-    except Unreadable as error:
-        # The reader's remedy needs a file in its folder `refused`.
-        message = str(error).replace(
-            "the refused file and run `holdfast bank files retry`", "the file and add that"
-        )
-        raise Unreadable(message) from None
 
 
 def _warn_of_netting(explained: Sequence[tuple[Entry, list[Line]]]) -> str | None:

@@ -124,7 +124,7 @@ class SentPayment:
     hold_reason: str | None = None
 
 
-def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
+def read_status_reports(path: Path, zone: tzinfo, *, as_release_0_12: bool = False) -> list[StatusReport]:
     """
     Read every status report in a file, of any version; a time without an offset is in `zone`.
 
@@ -135,7 +135,9 @@ def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
     # The payments of the batch that is being read, whose own fields come with its end tag.
     batch = BatchStatus()
     has_group = False
-    for name, element in read_elements(path, (_HEADER, _GROUP, _BATCH, _PAYMENT)):
+    for name, element in read_elements(
+        path, (_HEADER, _GROUP, _BATCH, _PAYMENT), as_release_0_12=as_release_0_12
+    ):
         fields = Fields(element)
         if name == _HEADER:
             reports.append(StatusReport(created_at=_instant(fields.first("CreDtTm"), zone)))
@@ -166,10 +168,10 @@ def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
     return found
 
 
-def read_returns(path: Path) -> list[AnnouncedReturn]:
+def read_returns(path: Path, *, as_release_0_12: bool = False) -> list[AnnouncedReturn]:
     """Read a pacs.004 file; return the id and reason code of each returned payment."""
     found = []
-    for _, element in read_elements(path, ("TxInf",)):
+    for _, element in read_elements(path, ("TxInf",), as_release_0_12=as_release_0_12):
         fields = Fields(element)
         end_to_end_id = fields.first("OrgnlEndToEndId")
         if end_to_end_id:

@@ -8,6 +8,7 @@ from pathlib import Path
 from lxml import etree
 
 from banks.iso20022.formats.amounts import WrongAmount, day_of, in_zone, local_time, minor_units
+from banks.iso20022.formats.detection import EXPORT_INSTEAD
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
 from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.formats.references import given
@@ -50,25 +51,29 @@ class _Header:
     created: str = ""
 
 
-def kind_of(path: Path) -> tuple[MessageKind, str]:
+def kind_of(path: Path, *, as_release_0_12: bool = False) -> tuple[MessageKind, str]:
     """Return a file's message kind and message id.
 
     Raises:
         Unreadable: the message kind is not supported.
     """
-    for _, header in read_elements(path, (_HEADER,)):
+    for _, header in read_elements(path, (_HEADER,), as_release_0_12=as_release_0_12):
         root = header.getparent()
         name = "" if root is None else str(root.tag).rpartition("}")[2]
         for start, kind in _ROOTS:
             # In the oldest versions the element name has a version suffix: BkToCstmrStmtV01.
             if name.startswith(start):
                 return kind, Fields(header).first("MsgId")
-        raise Unreadable(f"{name or 'it'} is not a supported message type", line=header.sourceline)
-    raise Unreadable("has no GrpHdr, so it is not a supported message type")
+        raise Unreadable(
+            f"{name or 'it'} is not a supported message type",
+            upload_remedy=EXPORT_INSTEAD,
+            line=header.sourceline,
+        )
+    raise Unreadable("has no GrpHdr, so it is not a supported message type", upload_remedy=EXPORT_INSTEAD)
 
 
 def read_statements(
-    path: Path, *, details: bool = True, zone: tzinfo | None = None
+    path: Path, *, details: bool = True, zone: tzinfo | None = None, as_release_0_12: bool = False
 ) -> Iterator[tuple[Statement, Entry | None]]:
     """
     Yield each entry with its statement, and each statement without an entry at its end.
@@ -83,7 +88,9 @@ def read_statements(
     statement: Statement | None = None
     header = _Header()
     ended = 0
-    for name, element in read_elements(path, (*_STATEMENTS, _ENTRY, _DETAIL, _HEADER)):
+    for name, element in read_elements(
+        path, (*_STATEMENTS, _ENTRY, _DETAIL, _HEADER), as_release_0_12=as_release_0_12
+    ):
         if name == _HEADER:
             fields = Fields(element)
             page, is_last_page = _paging(fields, "MsgPgntn/")

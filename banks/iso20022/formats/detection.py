@@ -1,27 +1,15 @@
-"""Recognises a file's format by its first bytes, and decodes text in the encodings that banks send."""
+"""Recognises a file's format by its first bytes."""
 
-import codecs
 import re
-from collections.abc import Iterator
 from enum import StrEnum
 from pathlib import Path
-from typing import IO
 
+from banks.iso20022.formats.lenient_text import CHUNK_BYTES, read_text
 from banks.iso20022.formats.messages import Unreadable
 
 MAX_FILE_BYTES = 4 << 30
+EXPORT_INSTEAD = "export the statement as camt.053 (XML) or MT940, and leave other files out of a ZIP"
 ASK_FOR = "ask the bank for statements as camt.053 (XML) or MT940, and status reports as pain.002"
-
-_CHUNK_BYTES = 1 << 16
-_AS_WINDOWS_1252 = "holdfast_windows_1252"
-# By byte order mark, or by the zeros between the first characters.
-_WIDE = (
-    (rb"\xff\xfe\x00\x00|\x00\x00\xfe\xff", "utf-32"),
-    (rb"\xff\xfe|\xfe\xff", "utf-16"),
-    (rb"(?:[^\x00]\x00){2}", "utf-16-le"),
-    (rb"(?:\x00[^\x00]){2}", "utf-16-be"),
-)
-_DECLARED = re.compile(rb"""\s*<\?xml[^>]*?encoding\s*=\s*["']([A-Za-z0-9_.-]{1,40})["']""")
 
 
 class Format(StrEnum):
@@ -63,63 +51,6 @@ _OTHER_TEXT = (
 )
 
 
-def _as_windows_1252(error: UnicodeError) -> tuple[str, int]:
-    if not isinstance(error, UnicodeDecodeError):
-        raise error
-    return error.object[error.start : error.end].decode("cp1252", "replace"), error.end
-
-
-codecs.register_error(_AS_WINDOWS_1252, _as_windows_1252)
-
-
-def decode(content: bytes) -> str:
-    """Decode UTF-8, and any bytes that are not UTF-8 as Windows-1252, which includes Latin-1's letters."""
-    return content.decode("utf-8", _AS_WINDOWS_1252)
-
-
-def read_text(file: IO[bytes], encoding: str | None = None) -> Iterator[str]:
-    """
-    Yield a file's text in chunks; its bytes take precedence over the encoding that it declares.
-
-    Raises:
-        Unreadable: it declares a codec that is no character encoding, such as `idna`.
-    """
-    chunk = file.read(_CHUNK_BYTES)
-    encoding = encoding or _encoding(chunk)
-    errors = "replace" if encoding.startswith(("utf-16", "utf-32")) else _AS_WINDOWS_1252
-    decoder = codecs.getincrementaldecoder(encoding)(errors)
-    try:
-        while chunk:
-            yield decoder.decode(chunk)
-            chunk = file.read(_CHUNK_BYTES)
-        yield decoder.decode(b"", final=True)
-    except UnicodeError:
-        raise Unreadable(f"cannot be decoded as {encoding}: ask its sender for a file in UTF-8") from None
-
-
-def shows_encoding(path: Path) -> bool:
-    """Whether a file's first bytes leave no doubt about its encoding."""
-    with path.open("rb") as file:
-        head = file.read(4)
-    return head.startswith(codecs.BOM_UTF8) or _encoding(head) != "utf-8"
-
-
-def _encoding(head: bytes) -> str:
-    for pattern, encoding in _WIDE:
-        if re.match(pattern, head):
-            return encoding
-    declared = _DECLARED.match(head)
-    if declared is None:
-        return "utf-8"
-    try:
-        name = codecs.lookup(declared[1].decode()).name
-        # The declaration was readable as ASCII, so an encoding such as UTF-16 is not the file's.
-        is_possible = b"<?xml".decode(name) == "<?xml"
-    except (LookupError, UnicodeError):
-        return "utf-8"
-    return name if is_possible and name != "ascii" else "utf-8"
-
-
 def archive_format(path: Path) -> Format | None:
     """Return the format of an archive, or None for any other file."""
     with path.open("rb") as file:
@@ -145,15 +76,19 @@ def format_of(path: Path, *, csv_advice: str = ASK_FOR) -> Format:
         text = next(read_text(file)).lstrip("\ufeff \t\r\n")[:4096].replace("\r", "\n")
     for magic, name, advice in _BINARY:
         if re.match(magic, head):
-            raise Unreadable(f"looks like {name}: {advice}")
-    if not text and size <= _CHUNK_BYTES:
-        raise Unreadable("is empty: ask the bank to send it again")
+            raise _other_format(f"looks like {name}", advice)
+    if not text and size <= CHUNK_BYTES:
+        raise _other_format("is empty", "ask the bank to send it again")
     is_markup = text.startswith("<") or not text
     if not is_markup and all(re.search(tag, text) for tag in (r"(?:^|\n|@@):25P?:", r"(?:\n|@@):60[FM]:")):
         return Format.MT940
     for pattern, name in _NOT_XML if is_markup else (*_NOT_XML, *_OTHER_TEXT):
         if re.match(pattern, text, re.MULTILINE) and "\0" not in text:
-            raise Unreadable(f"looks like {name}: {csv_advice if name == 'CSV' else ASK_FOR}")
+            raise _other_format(f"looks like {name}", csv_advice if name == "CSV" else ASK_FOR)
     if not is_markup:
-        raise Unreadable(f"is {'binary data' if chr(0) in text else 'text'} in an unknown format: {ASK_FOR}")
+        raise _other_format(f"is {'binary data' if chr(0) in text else 'text'} in an unknown format", ASK_FOR)
     return Format.XML
+
+
+def _other_format(cause: str, remedy: str) -> Unreadable:
+    return Unreadable(cause, remedy, upload_remedy=EXPORT_INSTEAD)

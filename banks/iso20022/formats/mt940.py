@@ -5,20 +5,23 @@ The `mt-940` library parses each field. The file is split into fields here, beca
 files into memory and merges or skips fields that it does not expect.
 """
 
+import codecs
 import logging
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime, time, timedelta
+from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import mt940
+from bs4.dammit import UnicodeDammit
 
 from banks.iso20022.formats.amounts import WrongAmount, minor_units
-from banks.iso20022.formats.detection import decode, read_text, shows_encoding
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
+from banks.iso20022.formats.lenient_text import CHUNK_BYTES, decode, read_text, wide_encoding
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.references import given
 from banks.iso20022.ibans import find_ibans
@@ -33,6 +36,9 @@ _TAGS: dict[int | str, mt940.tags.Tag] = {61: mt940.tags.StatementGLS()}
 
 _MAX_FIELD_CHARACTERS = 20_000
 _FULL_LINE = 65
+# The last has a character for each byte that Windows-1252 leaves undefined.
+_USUAL_ENCODINGS = ("utf-8", "windows-1252", "latin-1")
+_ENTRY_START = re.compile(rb"(?:[\r\n]|@@):61:")
 _FIELD = re.compile(r":(20|21|25P?|28C?|13D?|34F|6[02][FM]?|61|64|65|86|90[CD]|NS):")
 _ENVELOPE = re.compile(r"^(?:-?\}|\{[1-5S]:).*?(?:\{4:|$)|^-(?:XXX)?\s*$")
 # The library stops at the first character that is no part of an amount: it reads 1.234,56 as 1.
@@ -73,6 +79,12 @@ _RETURNS = frozenset({"RTI", "108", "109", "159"})
 _RECEIVED = "PMNT/RCDT/OTHR"
 
 
+class _Line(NamedTuple):
+    number: int
+    text: str
+    id_text: str
+
+
 @dataclass(slots=True)
 class _Field:
     tag: str
@@ -80,6 +92,8 @@ class _Field:
     text: str
     # For an entry: the lines of its :86: fields.
     narrative: list[str] = field(default_factory=list)
+    # The same lines as `lenient_text` decodes them. Ids derive from these.
+    id_narrative: list[str] = field(default_factory=list)
     # How many of them come before a line that release 0.3 took for another field.
     before_tag: int | None = None
     # The first line that was taken for text, but would begin a statement if an opening balance followed.
@@ -118,20 +132,27 @@ class _Balance:
     is_interim: bool
 
 
-def read_statements(path: Path, encoding: str | None = None) -> Iterator[tuple[Statement, Entry | None]]:
+def count_entries(path: Path) -> int:
+    """Return the number of a small file's entries without parsing it."""
+    return len(_ENTRY_START.findall(path.read_bytes()))
+
+
+def read_statements(
+    path: Path, encoding: str | None = None, *, as_release_0_12: bool = False
+) -> Iterator[tuple[Statement, Entry | None]]:
     """
     Yield each entry with its statement so far, and the complete statement without an entry at its end.
 
-    `encoding` applies unless the file has a byte order mark or is in UTF-16.
+    `encoding` applies unless the file has a byte order mark. Release 0.12 also read UTF-16, and any bytes.
 
     Raises:
-        Unreadable: a field is malformed or out of place, or a statement is cut off.
+        Unreadable: a field is malformed, out of place or not in the encoding, or a statement is cut off.
     """
     header: dict[str, str] = {}
     statement: Statement | None = None
     ended = 0
-    encoding = None if shows_encoding(path) else encoding
-    for swift_field in _fields(path, encoding):
+    encoding = _encoding_of(path, encoding, allows_wide=as_release_0_12)
+    for swift_field in _fields(_lines(path, encoding, as_release_0_12=as_release_0_12)):
         if swift_field.tag in ("20", "25", "25P", "28", "28C", "60", "60F", "60M") and statement is not None:
             raise Unreadable("the previous statement has no closing balance (:62F:)", line=swift_field.line)
         if swift_field.tag in ("20", "25", "25P", "28", "28C"):
@@ -160,28 +181,71 @@ def read_statements(path: Path, encoding: str | None = None) -> Iterator[tuple[S
         raise Unreadable("ends before the closing balance (:62F:); the file is cut off")
 
 
-def _lines(path: Path, encoding: str | None) -> Iterator[tuple[int, str]]:
-    """Yield numbered lines without the SWIFT envelope."""
+def _encoding_of(path: Path, configured: str | None, *, allows_wide: bool) -> str | None:
+    with path.open("rb") as file:
+        head = file.read(4)
+    wide = wide_encoding(head)
+    if wide and not allows_wide:
+        raise Unreadable(
+            f"is MT940 in {wide.upper()}", "use the file as the bank wrote it, or save it as UTF-8"
+        )
+    return None if wide or head.startswith(codecs.BOM_UTF8) else configured
+
+
+def _lines(path: Path, encoding: str | None, *, as_release_0_12: bool) -> Iterator[_Line]:
+    """Yield the decoded lines without the SWIFT envelope."""
+    with path.open("rb") as file:
+        if as_release_0_12:
+            for number, line in _split(read_text(file, encoding)):
+                yield _Line(number, _bare(line), _bare(line))
+            return
+        # Latin-1 keeps each byte as it is, until its line is decoded.
+        chunks = (chunk.decode("latin-1") for chunk in iter(partial(file.read, CHUNK_BYTES), b""))
+        for number, line in _split(chunks):
+            if line:
+                yield _decoded(number, line.encode("latin-1"), encoding)
+
+
+def _decoded(number: int, content: bytes, encoding: str | None) -> _Line:
+    if encoding is None:
+        decoded = UnicodeDammit(content, known_definite_encodings=_USUAL_ENCODINGS).unicode_markup
+        return _Line(number, _bare(decoded or ""), _bare(decode(content)))
+    try:
+        text = _bare(content.decode(encoding))
+    except UnicodeError:
+        raise Unreadable(
+            f"cannot be decoded as {encoding}",
+            "correct `statements.mt940_encoding` in the bank profile",
+            line=number,
+        ) from None
+    return _Line(number, text, text)
+
+
+def _bare(line: str) -> str:
+    return _ENVELOPE.sub("", line.strip("\ufeff\x00\x01\x03\x1a"))
+
+
+def _split(chunks: Iterator[str]) -> Iterator[tuple[int, str]]:
+    """Yield numbered lines."""
     number = 0
     rest = ""
     line_end = None
-    with path.open("rb") as file:
-        for chunk in chain(read_text(file, encoding), "\n"):
-            # Some German banks separate lines by `@@`. A final CR may be the first half of CRLF.
-            line_end = line_end or re.compile(r"\r*\n|\r(?!\Z)" + ("|@@" if "@@:25:" in chunk else ""))
-            *lines, rest = line_end.split(rest + chunk)
-            for line in lines:
-                number += 1
-                yield number, _ENVELOPE.sub("", line.strip("\ufeff\x00\x01\x03\x1a"))
-            if len(rest) > _MAX_FIELD_CHARACTERS:
-                raise Unreadable(f"has more than {_MAX_FIELD_CHARACTERS} characters", line=number + 1)
+    for chunk in chain(chunks, "\n"):
+        # Some German banks separate lines by `@@`. A final CR may be the first half of CRLF.
+        line_end = line_end or re.compile(r"\r*\n|\r(?!\Z)" + ("|@@" if "@@:25:" in chunk else ""))
+        *lines, rest = line_end.split(rest + chunk)
+        for line in lines:
+            number += 1
+            yield number, line
+        if len(rest) > _MAX_FIELD_CHARACTERS:
+            raise Unreadable(f"has more than {_MAX_FIELD_CHARACTERS} characters", line=number + 1)
 
 
-def _fields(path: Path, encoding: str | None) -> Iterator[_Field]:
+def _fields(lines: Iterator[_Line]) -> Iterator[_Field]:
     """Yield each field with its continuation lines; a :86: belongs to the :61: before it."""
     current: _Field | None = None
     size = 0
-    for number, line in _lines(path, encoding):
+    for number, line, id_line in lines:
         start = _FIELD.match(line)
         if start and current is not None and _takes_for_text(current, start[1], number, line):
             start = None
@@ -199,13 +263,18 @@ def _fields(path: Path, encoding: str | None) -> Iterator[_Field]:
                     f":{current.tag}: has more than {_MAX_FIELD_CHARACTERS} characters", line=current.line
                 )
             if start or current.narrative:
-                text = line[start.end() if start else 0 :]
-                # A space at the end of a full line belongs to the text; any other is padding.
-                current.narrative.append(text if _FULL_LINE in (len(line), len(text)) else text.rstrip())
+                current.narrative.append(_narrative_of(line, start))
+                current.id_narrative.append(_narrative_of(id_line, start))
             else:
                 current.text += f"\n{line}"
     if current is not None:
         yield current
+
+
+def _narrative_of(line: str, tag: re.Match[str] | None) -> str:
+    text = line[tag.end() if tag else 0 :]
+    # A space at the end of a full line belongs to the text; any other is padding.
+    return text if _FULL_LINE in (len(line), len(text)) else text.rstrip()
 
 
 def _takes_for_text(current: _Field, tag: str, number: int, line: str) -> bool:
@@ -338,7 +407,7 @@ def _read_entry(swift_field: _Field, separated: str, currency: str, encoding: st
     elif _ANY_SUBFIELD.match(narrative) and (known := _SUBFIELD.search(narrative)) and known.start():
         lines = [narrative[known.start() :]]
     entry = _parse_entry(swift_field, lines, currency)
-    as_before = swift_field.narrative[: swift_field.before_tag]
+    as_before = swift_field.id_narrative[: swift_field.before_tag]
     if encoding is not None:
         as_before = [decode(line.encode(encoding, "replace")) for line in as_before]
     if as_before != lines:

@@ -2,16 +2,20 @@
 
 Versions, namespaces and prefixes differ from bank to bank, so elements are matched by local name, and each
 subtree is returned as a flat map from path to text.
+
+The parser decodes a file as it declares. With `as_release_0_12`, a wrongly declared file is read too.
 """
 
+import codecs
 import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import IO
 
 from lxml import etree
 
-from banks.iso20022.formats.detection import read_text
+from banks.iso20022.formats.lenient_text import CHUNK_BYTES, declared_encoding, read_text, wide_encoding
 from banks.iso20022.formats.messages import Unreadable
 
 _FORBIDDEN = (b"<!DOCTYPE", b"<!ENTITY")
@@ -28,6 +32,12 @@ _MESSAGE_END = re.compile(
 )
 # Deeper than any message nests; libxml2 itself stops at 256.
 _MAX_DEPTH = 64
+# Longer than any name and path in a message. Each of an element's children repeats its path in memory.
+_LONG_NAME = re.compile(rb"<[^\s<>]{129}")
+_MAX_PATH = 400
+_DECLARATION = re.compile(rb"<\?xml\s[^>]*>")
+_ENTRY_END = re.compile(rb"</(?:[\w.-]+:)?Ntry\s*>")
+_ENCODING_ERRORS = (etree.ErrorTypes.ERR_INVALID_ENCODING, etree.ErrorTypes.ERR_UNSUPPORTED_ENCODING)
 
 
 class Fields:
@@ -65,6 +75,8 @@ class Fields:
             if not isinstance(tag, str):
                 continue
             path = above + tag[tag.rfind("}") + 1 :]
+            if len(path) > _MAX_PATH:
+                continue
             text = child.text or ""
             if "\n" in text or "\t" in text:
                 text = " ".join(text.split())
@@ -76,11 +88,38 @@ class Fields:
                 self._collect(child, f"{path}/", depth - 1)
 
 
-def _utf8_chunks(file: IO[bytes]) -> Iterator[bytes]:
-    """Yield a file as UTF-8 without trailing NUL padding, in chunks that do not end inside a short tag."""
+def _wrong_encoding(encoding: str, line: int | None = None) -> Unreadable:
+    return Unreadable(
+        f"cannot be decoded as {encoding}, the encoding that it declares or implies",
+        "ask the bank for a file in UTF-8, or correct the `encoding` in the file's first line",
+        line=line,
+    )
+
+
+def _open_bytes(file: IO[bytes], *, as_release_0_12: bool) -> tuple[str, Iterator[bytes]]:
+    """Return the encoding for the parser, and a file's bytes in it. Markup is searched as ASCII."""
+    if as_release_0_12:
+        return "UTF-8", (text.encode("utf-8", "replace") for text in read_text(file))
+    head = file.read(CHUNK_BYTES)
+    file.seek(0)
+    chunks = iter(partial(file.read, CHUNK_BYTES), b"")
+    if wide := wide_encoding(head):
+        return "UTF-8", _narrowed(chunks, wide)
+    return declared_encoding(head) or "UTF-8", chunks
+
+
+def _narrowed(chunks: Iterator[bytes], encoding: str) -> Iterator[bytes]:
+    try:
+        yield from map(str.encode, codecs.iterdecode(chunks, encoding))
+    except UnicodeError:
+        raise _wrong_encoding(encoding.upper()) from None
+
+
+def _whole_tags(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield a file without trailing NUL padding, in chunks that do not end inside a short tag."""
     rest = b""
-    for text in read_text(file):
-        chunk = rest + text.encode("utf-8", "replace").translate(_WITHOUT_CONTROLS)
+    for content in chunks:
+        chunk = rest + content.translate(_WITHOUT_CONTROLS)
         end = len(chunk.rstrip(b"\0"))
         tag = chunk.rfind(b"<", max(0, end - _MAX_TAG), end)
         cut = end if tag < 0 else tag
@@ -90,11 +129,11 @@ def _utf8_chunks(file: IO[bytes]) -> Iterator[bytes]:
     yield rest.rstrip(b"\0")
 
 
-def _with_markup(file: IO[bytes]) -> Iterator[tuple[bytes, bytes]]:
+def _with_markup(chunks: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
     """Yield each chunk, and the chunk without CDATA and comments, where a payer's text may look like tags."""
     closing = b""
     tail = b""
-    for chunk in _utf8_chunks(file):
+    for chunk in _whole_tags(chunks):
         text = tail + chunk
         at = 0
         markup = []
@@ -122,17 +161,21 @@ class _Source:
     Reading stops at a DOCTYPE or ENTITY declaration, which is not well-formed inside that root anyway.
     """
 
-    def __init__(self, file: IO[bytes]) -> None:
-        self._chunks = self._wrapped(file)
+    def __init__(self, file: IO[bytes], *, as_release_0_12: bool) -> None:
+        self.encoding, chunks = _open_bytes(file, as_release_0_12=as_release_0_12)
+        self._chunks = self._wrapped(chunks, allows_long_names=as_release_0_12)
         self.unread_bytes = 0
         self.is_at_end = False
 
     def read(self, _size: int = -1) -> bytes:
         return next(filter(None, self._chunks), b"")
 
-    def _wrapped(self, file: IO[bytes]) -> Iterator[bytes]:
-        yield b"<file>"
-        for chunk, markup in _with_markup(file):
+    def _wrapped(self, chunks: Iterator[bytes], *, allows_long_names: bool) -> Iterator[bytes]:
+        yield f'<?xml version="1.0" encoding="{self.encoding}"?><file>'.encode()
+        for chunk, markup in _with_markup(chunks):
+            if not allows_long_names and _LONG_NAME.search(markup):
+                raise Unreadable("has an element whose name is longer than any in a bank message")
+            self._require_one_encoding(markup)
             if any(word in markup for word in _FORBIDDEN):
                 raise Unreadable("has a document type or entities, which are not allowed in bank messages")
             self.unread_bytes += len(chunk)
@@ -143,25 +186,40 @@ class _Source:
         self.is_at_end = True
         yield b"</file>"
 
+    def _require_one_encoding(self, markup: bytes) -> None:
+        """The parser itself notices only what is not UTF-8; other encodings accept any bytes."""
+        encoding = self.encoding.upper()
+        for declaration in () if encoding == "UTF-8" else _DECLARATION.findall(markup):
+            if (declared_encoding(declaration) or "UTF-8").upper() != encoding:
+                raise Unreadable("has documents in different encodings", "put each into a file of its own")
 
-def has_mixed_messages(path: Path) -> bool:
-    """Whether a file holds messages of several kinds, such as a statement and a status report."""
+
+def _find_tags(path: Path, pattern: re.Pattern[bytes], *, as_release_0_12: bool) -> Iterator[bytes]:
     with path.open("rb") as file:
-        return len({name for _, markup in _with_markup(file) for name in _MESSAGE_END.findall(markup)}) > 1
+        _, chunks = _open_bytes(file, as_release_0_12=as_release_0_12)
+        for _, markup in _with_markup(chunks):
+            yield from pattern.findall(markup)
 
 
-def read_documents(path: Path) -> Iterator[bytes]:
+def has_mixed_messages(path: Path, *, as_release_0_12: bool = False) -> bool:
+    """Whether a file holds messages of several kinds, such as a statement and a status report."""
+    return len({*_find_tags(path, _MESSAGE_END, as_release_0_12=as_release_0_12)}) > 1
+
+
+def count_entries(path: Path) -> int:
+    """Return the number of a file's entries without parsing it."""
+    return sum(1 for _ in _find_tags(path, _ENTRY_END, as_release_0_12=False))
+
+
+def read_documents(path: Path, *, as_release_0_12: bool = False) -> Iterator[bytes]:
     """
     Yield each Document of a file as XML of its own.
 
     Raises:
         Unreadable: see `read_elements`; or a message is not alone in a Document.
     """
-    outside = 0
-    with path.open("rb") as file:
-        for _, markup in _with_markup(file):
-            outside += len(_MESSAGE_END.findall(markup))
-    for _, element in read_elements(path, ("Document",)):
+    outside = sum(1 for _ in _find_tags(path, _MESSAGE_END, as_release_0_12=as_release_0_12))
+    for _, element in read_elements(path, ("Document",), as_release_0_12=as_release_0_12):
         document = etree.tostring(element, encoding="utf-8", with_tail=False)
         outside -= len(_MESSAGE_END.findall(document)) == 1
         yield document
@@ -169,7 +227,9 @@ def read_documents(path: Path) -> Iterator[bytes]:
         raise Unreadable("has messages of several kinds that are not each in a Document of its own")
 
 
-def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree._Element]]:
+def read_elements(
+    path: Path, names: Sequence[str], *, as_release_0_12: bool = False
+) -> Iterator[tuple[str, etree._Element]]:
     """Yield each element with one of these names once it is complete, and free the earlier ones.
 
     Raises:
@@ -177,7 +237,7 @@ def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree
     """
     previous: dict[str, etree._Element] = {}
     with path.open("rb") as file:
-        source = _Source(file)
+        source = _Source(file, as_release_0_12=as_release_0_12)
         events = etree.iterparse(
             source,
             events=("end",),
@@ -203,6 +263,8 @@ def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree
                     parent.remove(before)
                 previous[name] = element
         except etree.XMLSyntaxError as error:
+            if error.code in _ENCODING_ERRORS:
+                raise _wrong_encoding(source.encoding, error.lineno) from None
             # The parser reports a stray ampersand only when the file ends without a semicolon.
             cause = "it ends too early" if source.is_at_end and "EntityRef" not in error.msg else error.msg
             raise Unreadable(f"is not well-formed XML: {cause}", line=error.lineno) from None

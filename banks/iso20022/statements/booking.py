@@ -103,13 +103,19 @@ class StatementBook:
         self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
     def book(
-        self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey], *, is_added: bool
+        self,
+        connection: Connection,
+        path: Path,
+        file: str,
+        surveys: Sequence[Survey],
+        *,
+        rules: Rules,
+        is_added: bool,
     ) -> FileOutcome:
         """Book a camt or MT940 file; return a summary for `bank files`.
 
         A file that `is_added` has passed through an operator's hands, and must agree with what is booked.
         """
-        rules = self._rules_of(connection, path, file)
         surveys = _as_first_read(surveys, rules)
         if not rules.as_release_0_11:
             refuse_imitated_entries(surveys, as_release_0_12=rules.as_release_0_12)
@@ -117,8 +123,9 @@ class StatementBook:
         if not rules.as_release_0_3:
             overlaps.compare(surveys)
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
-        batches = in_batches(read_statements(path, self._profile))
-        ahead = _ReadAhead(connection, partial(read_statements, path, self._profile))
+        read = partial(read_statements, path, self._profile, as_release_0_12=rules.as_release_0_12)
+        batches = in_batches(read())
+        ahead = _ReadAhead(connection, read)
         for position, surveyed in enumerate(surveys):
             tally = overlaps.tallies[file].get(position)
             reading = _Reading(
@@ -148,7 +155,8 @@ class StatementBook:
         entries = sum(surveyed.entries for surveyed in surveys)
         return FileOutcome(statements=len(surveys), entries=entries, sentence=summary.describe(entries))
 
-    def _rules_of(self, connection: Connection, path: Path, file: str) -> Rules:
+    def rules_of(self, connection: Connection, path: Path, file: str) -> Rules:
+        """Return the rules by which a file was first read, or is to be."""
         releases = self._earlier.find_releases(connection, path, file)
         return replace(
             self._rules,
@@ -169,8 +177,10 @@ class StatementBook:
         path = self._profile.folders.done / file
         keep_alive = partial(reading_store.keep_alive, connection)
         try:
+            its_rules = self.rules_of(connection, path, file)
+            is_old = its_rules.as_release_0_12
             surveys = _as_first_read(
-                survey(path, self._profile, keep_alive), self._rules_of(connection, path, file)
+                survey(path, self._profile, keep_alive, as_release_0_12=is_old), its_rules
             )
         except (FileNotFoundError, Unreadable):
             surveys = []
@@ -183,7 +193,7 @@ class StatementBook:
                 " deliver a statement of its days again"
             )
             return
-        batches = in_batches(read_statements(path, self._profile))
+        batches = in_batches(read_statements(path, self._profile, as_release_0_12=is_old))
         lines = 0
         for position, surveyed in enumerate(surveys):
             if position not in tallies:

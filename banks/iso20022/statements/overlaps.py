@@ -201,7 +201,7 @@ class Overlaps:
     def _read_again(self, account: str, file: str, form: str, ids: Sequence[str]) -> Iterator[Extract]:
         path = self.profile.folders.done / file
         keep_alive = partial(reading_store.keep_alive, self.connection)
-        surveys = survey(path, self.profile, keep_alive)
+        surveys = survey(path, self.profile, keep_alive, as_release_0_12=True)
         # As releases up to 0.7 stored them, so that their later files give the same lines after a restore.
         extracts = [
             replace(
@@ -215,7 +215,7 @@ class Overlaps:
         # The entries that each line id without its ordinal may stand for.
         places = defaultdict(list)
         position = index = 0
-        for _, entry in read_statements(path, self.profile):
+        for _, entry in read_statements(path, self.profile, as_release_0_12=True):
             keep_alive()
             if entry is None:
                 position += 1

@@ -13,8 +13,7 @@ import heapq
 import math
 import os
 from collections import deque
-from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from collections.abc import Callable
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -23,20 +22,17 @@ import structlog
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import DataError, DBAPIError, IntegrityError, SQLAlchemyError
 
-from banks.iso20022.formats import answers
-from banks.iso20022.formats.camt import kind_of
 from banks.iso20022.formats.detection import MAX_FILE_BYTES, Format, archive_format, format_of
-from banks.iso20022.formats.messages import ACCOUNT_MESSAGES, MessageKind, Unreadable
-from banks.iso20022.formats.own_ids import as_ours, spellings
+from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.xml_files import has_mixed_messages
 from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
-from banks.iso20022.statements import reading_store, statuses
-from banks.iso20022.statements.added_names import is_added
-from banks.iso20022.statements.booking import FileOutcome, StatementBook
+from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.booking import StatementBook
+from banks.iso20022.statements.decisions import Rules
+from banks.iso20022.statements.file_booking import book_file, parse_file
 from banks.iso20022.statements.operator_decisions import OperatorDecisions
 from banks.iso20022.statements.releases import READING_ORDER, VERIFIED, read_order
-from banks.iso20022.statements.surveys import Survey, survey
 from banks.iso20022.transport.archives import Unpacked, unpack
 from banks.iso20022.transport.folders import (
     BankSide,
@@ -173,7 +169,12 @@ class FileReader:
         while waiting:
             path = waiting.popleft()
             try:
-                waiting.extendleft(reversed(take(path)))
+                members = take(path)
+                if path.name in self._recalled:
+                    # Its members wait too, under the names that say by which release's rules they are read.
+                    waiting.extend(members)
+                else:
+                    waiting.extendleft(reversed(members))
                 if folder == self._inbox:
                     self._recalled.pop(path.name, None)
                 count += 1
@@ -265,9 +266,13 @@ class FileReader:
                 self._read_report(report, row)
                 return []
             form = format_of(path, csv_advice=CSV_ADVICE)
-            if form in (Format.ZIP, Format.GZIP) or (form is Format.XML and has_mixed_messages(path)):
-                return self._unpack(path, arrival_name, {**row, "kind": form})
-            self._read(path, form, row)
+            with self._engine.begin() as connection:
+                rules = self._book.rules_of(connection, path, name)
+            is_old = rules.as_release_0_12
+            is_mixed = form is Format.XML and has_mixed_messages(path, as_release_0_12=is_old)
+            if is_mixed or form in (Format.ZIP, Format.GZIP):
+                return self._unpack(path, arrival_name, {**row, "kind": form}, as_release_0_12=is_old)
+            self._read(path, name, sha256, rules)
         except Exception as error:
             if _is_ours(error):
                 raise
@@ -311,9 +316,11 @@ class FileReader:
         self._latest = [name for _, name in newest]
         return forgotten
 
-    def _unpack(self, path: Path, arrival_name: str, row: dict[str, object]) -> list[Path]:
+    def _unpack(
+        self, path: Path, arrival_name: str, row: dict[str, object], *, as_release_0_12: bool
+    ) -> list[Path]:
         """Unpack an archive into the inbox; return its intact members."""
-        unpacked = unpack(path, arrival_name, self._inbox)
+        unpacked = unpack(path, arrival_name, self._inbox, as_release_0_12=as_release_0_12)
         count = len(unpacked.files)
         if reason := _describe_damage(unpacked):
             self._refuse(path, {**row, "state": _REFUSED, "sentence": reason})
@@ -342,32 +349,25 @@ class FileReader:
             else arrival_name,
         )
 
-    def _read(self, path: Path, form: Format, row: dict[str, object]) -> None:
-        name = str(row["file"])
-        kind = MessageKind.MT940 if form is Format.MT940 else kind_of(path)[0]
-        # Parse outside the transaction: a large file takes longer than a transaction may stay idle.
-        surveys = survey(path, self._profile) if kind in ACCOUNT_MESSAGES else []
-        zone = self._profile.days.zone
-        reports = answers.read_status_reports(path, zone) if kind is MessageKind.STATUS else []
+    def _read(self, path: Path, name: str, sha256: str, rules: Rules) -> None:
+        parsed = parse_file(path, self._profile, name=name, sha256=sha256, rules=rules)
+        self.catch_up()
+        with self._engine.begin() as connection:
+            outcome = book_file(connection, self._book, parsed)
+            failpoint("statements: read")
+        failpoint("statements: booked")
+        log.info(
+            "bank_file_read", file=name, kind=parsed.kind, entries=outcome.entries, sentence=outcome.sentence
+        )
+        self._put_away(path, self._folders.done, name)
+
+    def catch_up(self) -> None:
+        """Give the journal the payments and operators' decisions by which the next file is to be read."""
         with self._engine.begin() as connection:
             # Otherwise a restored journal would not recognise our own payments.
             self._recall_payments(connection)
         with self._engine.begin() as connection:
             self._decisions.apply(connection)
-        with self._engine.begin() as connection:
-            applied = statuses.apply_reports(connection, reports) if reports else None
-            if applied is None:
-                outcome = self._apply(connection, path, row, kind, surveys)
-                statuses.refresh_held_files(connection)
-            else:
-                outcome = FileOutcome(statements=0, entries=applied.entries, sentence=applied.summary)
-            reading_store.write_file(connection, {**row, "state": _READ, "kind": kind, **asdict(outcome)})
-            if applied is not None and applied.has_unmatched_rejection:
-                store.mark_unmatched_rejection(connection, name)
-            failpoint("statements: read")
-        failpoint("statements: booked")
-        log.info("bank_file_read", file=name, kind=kind, entries=outcome.entries, sentence=outcome.sentence)
-        self._put_away(path, self._folders.done, name)
 
     def _read_report(self, report: Report, row: dict[str, object]) -> None:
         """Store a provider's report as events, which the feed publishes."""
@@ -391,27 +391,6 @@ class FileReader:
         failpoint("statements: booked")
         log.info("bank_file_read", file=name, kind=kind, entries=entries, sentence=summary)
         self._put_away(report.path, self._folders.done, name)
-
-    def _apply(
-        self,
-        connection: Connection,
-        path: Path,
-        row: dict[str, object],
-        kind: MessageKind,
-        surveys: Sequence[Survey],
-    ) -> FileOutcome:
-        if kind is not MessageKind.RETURN:
-            name = str(row["file"])
-            return self._book.book(
-                connection, path, name, surveys, is_added=is_added(name, str(row["sha256"]))
-            )
-        returns = answers.read_returns(path)
-        quoted = {spelling for announced in returns for spelling in spellings(announced.end_to_end_id)}
-        ours = reading_store.find_transfer_ids(connection, quoted)
-        reading_store.announce_returns(
-            connection, {as_ours(announced.end_to_end_id, ours): announced.reason for announced in returns}
-        )
-        return FileOutcome(statements=0, entries=len(returns), sentence=f"announces {len(returns)} returns")
 
     def _refuse(self, path: Path, row: dict[str, object]) -> None:
         with self._engine.begin() as connection:

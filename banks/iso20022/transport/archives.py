@@ -3,14 +3,14 @@
 import gzip
 import shutil
 import zipfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from io import BufferedIOBase, BytesIO
 from pathlib import Path, PurePosixPath
 from typing import IO
 
-from banks.iso20022.formats.detection import ASK_FOR, MAX_FILE_BYTES, Format, archive_format
+from banks.iso20022.formats.detection import ASK_FOR, EXPORT_INSTEAD, MAX_FILE_BYTES, Format, archive_format
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.xml_files import read_documents
 from banks.iso20022.transport.folders import free_path, safe_name
@@ -23,6 +23,8 @@ _MAX_NESTING = 3
 _MAX_RATIO = 250
 _ANY_RATIO_BYTES = 16 << 20
 _CHUNK_BYTES = 1 << 20
+# `zipfile` expands each block of these at once, however large the result is.
+_UNBOUNDED = (zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA)
 # Hidden, so that the scan of the incoming folder skips it.
 _STAGING = ".unpacking"
 _METADATA = frozenset({"__macosx", ".ds_store", "thumbs.db", "desktop.ini"})
@@ -50,7 +52,9 @@ class SizeLimit:
     message: str
 
 
-def unpack(path: Path, name: str, folder: Path, *, limit: SizeLimit | None = None) -> Unpacked:
+def unpack(
+    path: Path, name: str, folder: Path, *, limit: SizeLimit | None = None, as_release_0_12: bool = False
+) -> Unpacked:
     """
     Put the intact members of the archive or container with this name into a folder.
 
@@ -61,7 +65,9 @@ def unpack(path: Path, name: str, folder: Path, *, limit: SizeLimit | None = Non
     shutil.rmtree(staging, ignore_errors=True)
     staging.mkdir()
     try:
-        unpacking = _Unpacking(staging, limit or _usual_limit(path.stat().st_size))
+        unpacking = _Unpacking(
+            staging, limit or _usual_limit(path.stat().st_size), as_release_0_12=as_release_0_12
+        )
         unpacking.extract(path, name, depth=1)
         files = [staged.replace(free_path(folder / member_name)) for staged, member_name in unpacking.staged]
         sync_path(folder)
@@ -86,7 +92,8 @@ def _usual_limit(packed_bytes: int) -> SizeLimit:
 class _Unpacking:
     """Extracts an archive and any archives nested in it, all under the same limits."""
 
-    def __init__(self, staging: Path, limit: SizeLimit) -> None:
+    def __init__(self, staging: Path, limit: SizeLimit, *, as_release_0_12: bool) -> None:
+        self._as_release_0_12 = as_release_0_12
         self._staging = staging
         self._limit = limit
         self._bytes = 0
@@ -119,16 +126,23 @@ class _Unpacking:
                 yield stem, stem, partial(gzip.GzipFile, path)
             case Format.ZIP:
                 if _is_office_document(path):
-                    raise Unreadable(f"looks like a spreadsheet or another office document: {ASK_FOR}")
+                    raise Unreadable(
+                        "looks like a spreadsheet or another office document",
+                        ASK_FOR,
+                        upload_remedy=EXPORT_INSTEAD,
+                    )
                 with _open_zip(path) as archive:
                     members = [member for member in archive.infolist() if _is_content(member)]
+                    self._check_methods(members)
                     self._check_size(self._bytes + sum(member.file_size for member in members))
                     for member in members:
                         # Use the base name only, against path traversal.
                         base = _path_of(member).name
                         yield base, f"{stem}.{base}", partial(archive.open, member)
             case _:
-                for number, document in enumerate(read_documents(path), start=1):
+                for number, document in enumerate(
+                    read_documents(path, as_release_0_12=self._as_release_0_12), start=1
+                ):
                     yield str(number), f"{stem}.{number}.xml", partial(BytesIO, document)
 
     def _copy(self, open_member: _Open, target: Path) -> None:
@@ -138,6 +152,12 @@ class _Unpacking:
                 self._check_size(self._bytes)
                 file.write(chunk)
             sync_file(file)
+
+    def _check_methods(self, members: Sequence[zipfile.ZipInfo]) -> None:
+        if not self._as_release_0_12 and any(member.compress_type in _UNBOUNDED for member in members):
+            raise Unreadable(
+                "is a ZIP compressed with bzip2 or LZMA", "unpack it yourself, or pack it as an ordinary ZIP"
+            )
 
     def _check_size(self, unpacked_bytes: int) -> None:
         if unpacked_bytes > self._limit.max_bytes:

@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
-from banks.iso20022.formats.detection import decode
+from banks.iso20022.formats.lenient_text import decode
 from banks.iso20022.profile import Folders
 from banks.iso20022.transport.kept_files import sync_file
 from infra.files import sync_path

@@ -67,7 +67,8 @@ def test_an_archive_that_arrives_during_a_pass_is_unpacked(connector, monkeypatc
 
 
 def test_gzip_latin_1_and_two_documents_are_read(connector):
-    connector.receive("1.xml.gz", gzip.compress(statement(1).decode().encode("latin-1") + statement(2)))
+    documents = (statement(1) + statement(2)).decode().replace("UTF-8", "ISO-8859-1")
+    connector.receive("1.xml.gz", gzip.compress(documents.encode("latin-1")))
     assert [line["text"] for line in connector.emitted()] == ["ACME-1 für März", "ACME-2 für März"]
 
 

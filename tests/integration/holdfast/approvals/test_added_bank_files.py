@@ -193,6 +193,7 @@ def test_no_operator_login_can_write_the_connectors_input_tables(staff, statemen
 
 def test_console_passes_on_a_files_exact_bytes(staff, bank):
     exported = STATEMENT.replace(b"\n", b"\r\n").replace(b"Erika", b"Zo\xeb\r\n--") + b"\r\n\r"
+    exported = exported.replace(b"UTF-8", b"ISO-8859-1")
     ada = staff.browser(staff.ada)
     review = upload(ada, exported, name='März "1".xml')
     proposal = ada.submit("/confirm", token=value_of(review, "token"))

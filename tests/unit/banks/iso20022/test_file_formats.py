@@ -47,16 +47,60 @@ def names(path):
     return [element.text for _, element in read_elements(path, ("Nm",))]
 
 
+WRONGLY_DECLARED = [
+    DOCUMENT.format("UTF-8").encode("latin-1"),
+    DOCUMENT.format("US-ASCII").encode("cp1252"),
+    DOCUMENT.format("ANSI").encode("cp1252"),
+    DOCUMENT.format("zlib").encode(),
+    DOCUMENT.format("UTF-16").encode("utf-16")[:-1],
+]
+
+
+@pytest.mark.parametrize("content", WRONGLY_DECLARED, ids=range(5))
+def test_xml_that_declares_the_wrong_encoding_is_refused(file, content):
+    with pytest.raises(Unreadable, match=r"cannot be decoded as .* ask the bank for a file in UTF-8"):
+        names(file(content))
+
+
+@pytest.mark.parametrize("content", [*WRONGLY_DECLARED[:4], DOCUMENT.format("UTF-16").encode()], ids=range(5))
+def test_wrongly_declared_xml_of_release_0_12_keeps_its_text(file, content):
+    read = read_elements(file(content), ("Nm",), as_release_0_12=True)
+    assert [element.text for _, element in read] == ["Jürgen Groß"]
+
+
+def test_documents_in_different_encodings_are_refused(file):
+    with pytest.raises(Unreadable, match="different encodings"):
+        names(file(DOCUMENT.format("ISO-8859-1").encode("latin-1") + UTF8))
+
+
+def test_deep_xml_with_long_names_is_refused_and_fills_no_memory(file):
+    path = file(
+        b"<Ntry>"
+        + (b"<%b>" % (b"a" * 1_500)) * 60
+        + b"<b/>" * 7_000
+        + (b"</%b>" % (b"a" * 1_500)) * 60
+        + b"</Ntry>"
+    )
+    with pytest.raises(Unreadable, match="name is longer than any in a bank message"):
+        [*read_elements(path, ("Ntry",))]
+    for _, element in read_elements(path, ("Ntry",), as_release_0_12=True):
+        assert not xml_files.Fields(element).has("a" * 1_500)
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA], ids=["bzip2", "LZMA"])
+def test_zip_whose_expansion_cannot_be_limited_is_refused(tmp_path, folder, method):
+    with zipfile.ZipFile(tmp_path / "day.zip", "w", method) as archive:
+        archive.writestr("a.xml", UTF8)
+    with pytest.raises(Unreadable, match="bzip2 or LZMA: unpack it yourself"):
+        unpack(tmp_path / "day.zip", "day.zip", folder)
+
+
 @pytest.mark.parametrize(
     "content",
     [
-        DOCUMENT.format("UTF-8").encode("latin-1"),
         DOCUMENT.format("ISO-8859-1").encode("latin-1"),
+        DOCUMENT.format("windows-1252").encode("cp1252"),
         DOCUMENT.format("IBM850").encode("cp850"),
-        DOCUMENT.format("US-ASCII").encode("cp1252"),
-        DOCUMENT.format("ANSI").encode("cp1252"),
-        DOCUMENT.format("zlib").encode(),
-        DOCUMENT.format("UTF-16").encode(),
         DOCUMENT.format("UTF-8").encode("utf-16"),
         DOCUMENT.format("UTF-16").encode("utf-16-be"),
         DOCUMENT.format("ISO-8859-1").encode("utf-8-sig"),
@@ -65,9 +109,9 @@ def names(path):
         UTF8 + b"\0" * 200_000,
         UTF8.replace(b"n G", b"n\x0bG"),
     ],
-    ids=range(14),
+    ids=range(10),
 )
-def test_xml_is_decoded_correctly_even_if_it_declares_the_wrong_encoding(file, content):
+def test_xml_is_decoded_as_it_declares_or_by_its_byte_order_mark(file, content):
     assert format_of(file(content)) is Format.XML
     assert names(file(content)) == ["Jürgen Groß"]
 

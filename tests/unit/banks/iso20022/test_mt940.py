@@ -9,6 +9,7 @@ from banks.iso20022.formats.mt940 import read_statements
 from banks.iso20022.formats.references import ReferenceFinder
 from banks.iso20022.profile import read_profile
 from banks.iso20022.statements.decisions import Known, OurTransfer, Rules, explain
+from banks.iso20022.statements.duplicates import content_key, identity_of
 from banks.iso20022.statements.surveys import survey
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.iso_files import BUYERS, DAY, OURS
@@ -51,7 +52,6 @@ def lines(read):
         PLAIN.replace(b"\r\n", b"  \r\n"),
         PLAIN.decode().encode("latin-1"),
         PLAIN.decode().encode("utf-8-sig"),
-        PLAIN.decode().encode("utf-16"),
         b"{1:F01BANKDEFFAXXX0000000000}{2:I940BANKDEFFXXXXN}{4:\r\n" + PLAIN.rstrip() + b"}{5:}",
         PLAIN.replace(b"\r\n-", b"\r\n:86:ACME-999999 is no text of the last entry\r\n-"),
     ],
@@ -212,11 +212,43 @@ def test_subfield_separator_in_the_payers_text_cannot_set_the_payer_account(line
     assert line.payer.account == ""
 
 
-@pytest.mark.parametrize("encoding", ["cp852", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["cp852", "utf-8-sig"])
 def test_configured_encoding_is_used_unless_the_file_has_a_byte_order_mark(tmp_path, encoding):
     (tmp_path / "file.sta").write_bytes(PLAIN.decode().replace("Jörg", "Łucja").encode(encoding))
     [(_, entry), _] = read_statements(tmp_path / "file.sta", "cp852")
     assert entry.details[0].debtor.name == "Łucja Fern"
+
+
+@pytest.mark.parametrize(
+    ("content", "encoding", "cause"),
+    [
+        (PLAIN.decode().encode("utf-16"), None, "is MT940 in UTF-16: .* save it as UTF-8"),
+        (
+            PLAIN.decode().encode("latin-1"),
+            "utf-8",
+            r"line \d+: cannot be decoded as utf-8: .*mt940_encoding",
+        ),
+    ],
+    ids=["UTF-16", "not the configured one"],
+)
+def test_file_in_another_encoding_is_refused_unless_release_0_12_read_it(tmp_path, content, encoding, cause):
+    (tmp_path / "file.sta").write_bytes(content)
+    with pytest.raises(Unreadable, match=cause):
+        [*read_statements(tmp_path / "file.sta", encoding)]
+    [(_, entry), _] = read_statements(tmp_path / "file.sta", encoding, as_release_0_12=True)
+    assert entry.details[0].debtor.name == "Jörg Fern"
+
+
+@pytest.mark.parametrize(
+    "text", ["Straß’ für".encode("cp1252"), b"a\x81b"], ids=["partly UTF-8", "undefined"]
+)  # noqa: RUF001
+def test_entry_keeps_its_id_where_the_decoders_disagree(tmp_path, text):
+    (tmp_path / "file.sta").write_bytes(mt940("0", "12.50", CREDIT, ":86:TEXT").replace(b"TEXT", text))
+    [(_, entry), _] = read_statements(tmp_path / "file.sta")
+    [(_, earlier), _] = read_statements(tmp_path / "file.sta", as_release_0_12=True)
+    assert entry.details[0].text != earlier.details[0].text
+    assert identity_of(entry, OURS, "0") == identity_of(earlier, OURS, "0")
+    assert content_key(entry) == content_key(earlier)
 
 
 @pytest.mark.parametrize(
