@@ -25,6 +25,10 @@ class NotYet(CommandFailed):
     """The command is refused for now. If it was run as an approval, the proposal stays open."""
 
 
+class Deferred(Exception):
+    """A queued command has asked another process. `approvals` turns to other requests, and comes back."""
+
+
 class ApprovalRequired(BadUsage):
     """The request needs two operators, and only one has made it."""
 

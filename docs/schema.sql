@@ -1085,6 +1085,27 @@ CREATE TABLE connector.payment_files (
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 
+CREATE TABLE connector.previews (
+    preview_id bigint NOT NULL,
+    request_key text NOT NULL,
+    name text NOT NULL,
+    sealed bytea,
+    added_at timestamp with time zone,
+    reply_key text,
+    asked_at timestamp with time zone NOT NULL,
+    answered_at timestamp with time zone,
+    answer bytea
+);
+
+ALTER TABLE connector.previews ALTER COLUMN preview_id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME connector.previews_preview_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
 CREATE TABLE connector.reading_terms (
     only_one boolean DEFAULT true NOT NULL,
     settings jsonb NOT NULL,
@@ -1102,7 +1123,7 @@ CREATE TABLE connector.received_files (
     entries bigint DEFAULT 0 NOT NULL,
     received_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     has_unmatched_rejection boolean DEFAULT false NOT NULL,
-    CONSTRAINT received_files_state_check CHECK ((state = ANY (ARRAY['read'::text, 'refused'::text, 'retry'::text])))
+    CONSTRAINT received_files_state_check CHECK ((state = ANY (ARRAY['read'::text, 'refused'::text, 'retry'::text, 'dismissed'::text])))
 );
 
 CREATE TABLE connector.returns (
@@ -3650,6 +3671,9 @@ ALTER TABLE ONLY connector.payment_decisions
 
 ALTER TABLE ONLY connector.payment_files
     ADD CONSTRAINT payment_files_pkey PRIMARY KEY (message_id);
+
+ALTER TABLE ONLY connector.previews
+    ADD CONSTRAINT previews_pkey PRIMARY KEY (preview_id);
 
 ALTER TABLE ONLY connector.reading_terms
     ADD CONSTRAINT reading_terms_pkey PRIMARY KEY (only_one);

@@ -62,6 +62,8 @@ class BaseCommand(BaseModel):
     """Whether an operator on a terminal is shown its `WARNING` facts, and asked, before agreeing to it."""
     file_limit: ClassVar[FileLimit] = FileLimit()
     """How much the command line and the console read of its `RawFile`."""
+    extra_seconds: ClassVar[float] = 0
+    """How much longer than for other commands its caller waits for the `approvals` process."""
     defined: ClassVar[dict[str, type["BaseCommand"]]] = {}
     """The commands that have been imported, by name."""
 
@@ -93,7 +95,11 @@ class BaseCommand(BaseModel):
         return getattr(self, "currency", None)
 
     def prepare(self, session: CommandSession) -> None:
-        """Make any broker or bank calls before the transaction opens; this may run without approval."""
+        """
+        Make any broker or bank calls before the transaction opens; this may run without approval.
+
+        A queued command that needs another process's answer raises `Deferred`, and is prepared again later.
+        """
 
     def required_approval(self, context: Context) -> str | None:
         """

@@ -44,6 +44,7 @@ class ExecutedProposal:
     """For a `SecondCall` command: the operator whose open proposal is about the same subject."""
     effect: Effect | None = None
     """What the approver was shown; None until the request has become a proposal."""
+    approved_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)

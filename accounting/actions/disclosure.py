@@ -7,7 +7,7 @@ request therefore holds nothing that another operator, a backup or a later erasu
 
 import json
 from collections.abc import Mapping
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any
 
 from nacl.public import PrivateKey, SealedBox
 
@@ -22,9 +22,6 @@ from infra.crypto.replies import is_reply_key, seal_reply
 
 class Disclosure(Command):
     """A command that changes nothing but the action log. Run it with `Operator.disclose`."""
-
-    extra_seconds: ClassVar[float] = 0
-    """How much longer than for other commands its caller waits, since a late answer is lost."""
 
     reply_key: Annotated[str, Option(help="The public key that the answer is encrypted to.")] = ""
 

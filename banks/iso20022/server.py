@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from datetime import UTC, datetime
+from functools import partial
 from http import HTTPStatus
 from urllib.parse import unquote, urlsplit
 
@@ -23,6 +24,9 @@ from starlette.routing import Route
 
 from banks.interface import TransferInterface, no_such_thing, refused
 from banks.iso20022.added.delivery import Delivery
+from banks.iso20022.added.dry_run_process import run_in_child
+from banks.iso20022.added.preview_store import delete_old_previews
+from banks.iso20022.added.previewing import Previewer
 from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.by_hand import check_start_by_hand
 from banks.iso20022.calendar_store import save_calendar, save_days_by_hand
@@ -84,12 +88,12 @@ def run_connector(runner: Runner) -> None:
     runner.serve_health(settings)
     lock = ConnectorLock(engine, profile.bank.id)
     kept = retry_start(lambda: _take_over(engine, lock, profile), settings.database_url)
-    make_folders(profile.folders)
     keyring = runner.resources.enter_context(closing(Keyring(profile.pgp))) if profile.pgp else None
     writer, reader, completeness = _set_up_exchange(
         runner, engine, lock, vault=vault, profile=profile, kept=kept, bank_side=bank_side, keyring=keyring
     )
     added = Delivery(engine, profile, key)
+    previewer = Previewer(engine, profile, added, reader.catch_up, run=partial(run_in_child, settings))
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
     events = EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}")
@@ -116,7 +120,7 @@ def run_connector(runner: Runner) -> None:
     )
     loops = {
         "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
-        "statements": _reading(reader, added, feed, completeness),
+        "statements": _reading(reader, added, previewer, feed, completeness),
         "stamp": repeated("stamp", completeness.stamp, _PASS_SECONDS),
         "publishing": repeated("publishing", lambda: events.publish_next(runner.stopping), 0),
         "retention": _retaining(engine, profile, kept),
@@ -139,6 +143,7 @@ def _set_up_exchange(
     keyring: Keyring | None,
 ) -> tuple[PaymentWriter, FileReader, Completeness]:
     """Build the writer and the reader of bank files, and the check that stops both after a data loss."""
+    make_folders(profile.folders)
 
     def may_upload() -> bool:
         lock.hold()
@@ -190,7 +195,9 @@ def _describe_link(bank_side: BankSide) -> dict[str, object]:
     }
 
 
-def _reading(reader: FileReader, added: Delivery, feed: JournalFeed, completeness: Completeness) -> Loop:
+def _reading(
+    reader: FileReader, added: Delivery, previewer: Previewer, feed: JournalFeed, completeness: Completeness
+) -> Loop:
     """Return the loop that reads incoming files and periodically re-reads those lost in a restore."""
     recall_at = 0.0
 
@@ -203,8 +210,12 @@ def _reading(reader: FileReader, added: Delivery, feed: JournalFeed, completenes
             added.publish_terms()
             recall_at = time.monotonic() + _WATCH_SECONDS
         added.deliver()
-        if reader.read_new():
-            feed.wake()
+        try:
+            if reader.read_new():
+                feed.wake()
+        finally:
+            # A file that fails in each pass must not stop uploads.
+            previewer.answer_next()
 
     return repeated("statements", read, _PASS_SECONDS)
 
@@ -369,6 +380,7 @@ def watch_journal(
         save_calendar(connection, profile.bank.id, profile.statement_calendar)
         save_days_by_hand(connection, profile.bank.id, profile.days if profile.bank.by_hand else None)
         delete_old_requests(connection)
+        delete_old_previews(connection)
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))
         reencrypt_payers(connection, vault)

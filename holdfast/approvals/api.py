@@ -6,6 +6,7 @@ The CLI and the console both call this. It reads no environment variable and pri
 
 import getpass
 import json
+import math
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -186,7 +187,7 @@ class Operator:
         outcome = self.submit(command.model_copy(update={"reply_key": key.public}), as_json=True)
         if isinstance(outcome, Result):
             return key.open(as_json_text(outcome.data))
-        found = self.wait(outcome, seconds=WAIT_SECONDS + command.extra_seconds)
+        found = self.wait(outcome)
         if found.state != ProposalState.DONE or found.printed is None:
             message = found.complained or f"request {outcome} is {found.state}"
             raise CommandFailed(message, exit_code=found.exit_code or FAILED)
@@ -213,13 +214,15 @@ class Operator:
                 connection, name, command.encode(), sealed=sealed, why=command.why, as_json=as_json
             )
 
-    def wait(self, number: int, *, seconds: float | None = None) -> Proposal:
+    def wait(
+        self, number: int, *, seconds: float | None = None, at_most_seconds: float = math.inf
+    ) -> Proposal:
         """Wait until a request is executed, refused or awaiting approval, and return it.
 
-        If it duplicates an earlier request, return the earlier one.
+        If it duplicates an earlier request, return the earlier one. The command's `extra_seconds` are added.
         """
         seconds = WAIT_SECONDS if seconds is None else seconds
-        deadline = time.monotonic() + seconds
+        started_at = time.monotonic()
         while True:
             with self._connect() as connection:
                 found = store.find_proposal(connection, number)
@@ -227,10 +230,12 @@ class Operator:
                     found = store.find_proposal(connection, found.repeats)
             if found is not None and found.state not in {ProposalState.GIVEN, ProposalState.APPROVED}:
                 return found
-            if time.monotonic() > deadline:
+            kind = None if found is None else all_commands().get(found.command)
+            patience_seconds = min(seconds + (kind.extra_seconds if kind else 0), at_most_seconds)
+            if time.monotonic() > started_at + patience_seconds:
                 raise CommandFailed(
-                    f"not processed after {seconds:.0f} s: is the `approvals` process running? The"
-                    f" request stays queued: check it with `holdfast proposal show {number}`, or"
+                    f"not processed after {patience_seconds:.0f} s: is the `approvals` process running?"
+                    f" The request stays queued: check it with `holdfast proposal show {number}`, or"
                     f" cancel it with `holdfast proposal reject {number}`"
                 )
             time.sleep(_POLL_SECONDS)

@@ -6,16 +6,18 @@ from typing import Annotated, Any, Final
 from pydantic import Field
 
 from accounting.actions.command import Facts
-from accounting.actions.context import Context
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.fields import Argument, InputFile, RawFile
 from accounting.actions.policy import Actor, Approval, Area, Policy, Resource
+from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from holdfast.approvals import store
 from holdfast.approvals.request_files import decrypt_files
 from holdfast.approvals.store import Proposal
 from workers.payout.sellers.commands import read_account
-from workers.shops.bank_files.adding_commands import AddBankFiles, read_entries
+from workers.shops.bank_files.adding_commands import AddBankFiles, require_same_terms
+from workers.shops.bank_files.dry_runs import read_dry_run, request_dry_run, require_terms
 
 # Other commands' files are secrets, and are never disclosed.
 REGISTER_AN_ACCOUNT: Final = frozenset({"shop destination add", "seller destination add"})
@@ -51,20 +53,30 @@ class ShowProposedEntries(Disclosure):
     policy = Policy(
         "proposal entries", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
     )
-    extra_seconds = 110
+    extra_seconds = AddBankFiles.extra_seconds
 
     proposal: _ProposalArgument
 
-    def disclose(self, context: Context) -> Mapping[str, object]:
-        number = self.proposal
-        found = store.find_proposal(context.connection, number, with_files=True)
+    def prepare(self, session: CommandSession) -> None:
+        self.require_reply_key()
+        with session.transaction() as context:
+            upload = self._find_upload(context)
+        request_dry_run(session, upload, reply_key=self.reply_key)
+
+    def execute(self, context: Context) -> Result:
+        """Pass on the entries, which the connector has encrypted to `reply_key`."""
+        answer = read_dry_run(context.connection, context.session, self._find_upload(context))
+        context.record("proposed_entries_viewed", f"proposal {self.proposal}")
+        return Result(answer.entries or {}, "the answer is encrypted for its requester")
+
+    def _find_upload(self, context: Context) -> RawFile:
+        found = store.find_proposal(context.connection, self.proposal, with_files=True)
         if found is None or found.command != AddBankFiles.policy.name:
-            raise CommandFailed(f"proposal {number} adds no bank file")
+            raise CommandFailed(f"proposal {self.proposal} adds no bank file")
         files = _decrypt_for_approver(context, found, "file")
+        require_same_terms(require_terms(context.connection).digest, found.effect or ())
         name = found.content["upload"]
-        entries = read_entries(context.connection, RawFile(name, files[name]), found.effect or ())
-        context.record("proposed_entries_viewed", f"proposal {number}")
-        return {"entries": entries}
+        return RawFile(name, files[name])
 
 
 def _decrypt_for_approver(context: Context, proposal: Proposal, what: str) -> Mapping[str, str]:

@@ -22,7 +22,7 @@ from accounting.actions.fields import ValidationContext
 from accounting.actions.policy import Actor, Approval, Policy, Role, SecondCall
 from accounting.actions.result import Result
 from accounting.actions.store import Action
-from accounting.errors import ApprovalRequired, CommandFailed, NotYet, one_line
+from accounting.errors import ApprovalRequired, CommandFailed, Deferred, NotYet, one_line
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
@@ -63,9 +63,12 @@ class Executor:
 
         Raises:
             SQLAlchemyError: the database is unreachable; the request is retried.
+            Deferred: the command waits for another process; the request is to be taken again.
         """
         try:
             self._take(proposal)
+        except Deferred:
+            raise
         except _Overtaken:
             log.info("instruction_overtaken", proposal=proposal.proposal_id)
         except CommandFailed as refusal:
@@ -266,7 +269,11 @@ class Executor:
         self, proposal: Proposal, command: BaseCommand, actor: Actor, approver: str | None
     ) -> CommandSession:
         request = ExecutedProposal(
-            proposal.proposal_id, actor.login, proposal.proposed_at, effect=proposal.effect
+            proposal.proposal_id,
+            actor.login,
+            proposal.proposed_at,
+            effect=proposal.effect,
+            approved_at=proposal.decided_at,
         )
         return CommandSession(
             engine=self._engine,

@@ -21,7 +21,8 @@ _CHANNEL: Final = "holdfast_proposals"
 
 _COLUMNS: Final = """
     proposal_id, command, content, sealed, why, as_json, state, proposed_by, proposed_login, proposed_at,
-    expires_at, decided_by, decided_login, decided_why, topic, repeats, exit_code, printed, complained, effect
+    expires_at, decided_by, decided_login, decided_why, decided_at, topic, repeats, exit_code, printed,
+    complained, effect
 """
 
 
@@ -61,6 +62,7 @@ class Proposal:
     decided_by: str | None
     decided_login: str | None
     decided_why: str | None
+    decided_at: datetime | None
     topic: str | None
     repeats: int | None
     exit_code: int | None

@@ -17,6 +17,7 @@ import structlog
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
+from accounting.errors import Deferred
 from accounting.retention.personal_store import clear_expired_proposals
 from holdfast.approvals import store
 from holdfast.approvals.executor import Executor
@@ -72,6 +73,8 @@ def execute_all(engine: Engine, settings: Settings, stopping: threading.Event) -
 
 def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None:
     passed_over: list[int] = []
+    # Requests that wait for another process, until the next poll.
+    deferred: list[int] = []
     clear_at = 0.0
     with engine.connect() as session:
         session = session.execution_options(isolation_level="AUTOCOMMIT")  # noqa: PLW2901 - the same connection
@@ -80,15 +83,18 @@ def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None
         try:
             with _listening(session, stopping) as wait:
                 while not stopping.is_set():
-                    proposal = store.find_next(session, passed_over)
+                    proposal = store.find_next(session, [*passed_over, *deferred])
                     if proposal is None:
                         if time.monotonic() >= clear_at:
                             clear_expired_proposals(session)
                             clear_at = time.monotonic() + _CLEAR_SECONDS
                         wait()
+                        deferred.clear()
                         continue
                     try:
                         executor.take(proposal)
+                    except Deferred:
+                        deferred.append(proposal.proposal_id)
                     except Exception as error:
                         if isinstance(error, SQLAlchemyError) and is_unavailable(error):
                             raise

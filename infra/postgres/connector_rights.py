@@ -2,7 +2,7 @@
 
 from typing import Final
 
-# The connector has full access to its own schema; operators read it, and retry, cancel or resolve files.
+# The connector has full access to its own schema; operators read it, and decide about files.
 DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
     "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {role}",
@@ -17,6 +17,8 @@ DECIDED_ABOUT_FILES: Final = (
         " TO {role}"
     ),
     "GRANT INSERT (sha256, file, terms_digest, sealed) ON connector.added_files TO {role}",
+    # A request only: whoever could write an answer could show an approver a false preview.
+    "GRANT INSERT (request_key, name, sealed, added_at, reply_key, asked_at) ON connector.previews TO {role}",
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {
@@ -59,6 +61,8 @@ CONNECTOR: Final = (
     "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}, {payout}, {relay}",
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
+    # Entries reach an operator only through `approvals`, which logs each look.
+    "REVOKE SELECT ON connector.previews FROM {operator}",
     "GRANT EXECUTE ON FUNCTION note_file_taken TO {bank}",
     "GRANT EXECUTE ON FUNCTION pause_for_debit TO {bank}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
@@ -85,5 +89,6 @@ ABOUT_CONNECTOR: Final = (
     " When operators bank by hand, `holdfast_approvals` inserts their requests, and only `holdfast_bank` can"
     " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
     " the function `note_file_taken`, under the operator who asked. Through the function `pause_for_debit` it"
-    " can pause all payouts, but not resume them."
+    " can pause all payouts, but not resume them. `holdfast_approvals` also inserts the requests for an"
+    " upload's dry run, whose answers only `holdfast_bank` can write, and operators cannot read."
 )

@@ -162,7 +162,7 @@ def fund_orders_with_an_export(site, operators, portal):
     operators.open_proposal()
     expect(operators.ada.locator("#approve")).to_have_count(0)
     assert "your own" in operators.approve_own_proposal().text()
-    expect(operators.ben.get_by_text("200.00 EUR in 2 entries")).to_be_visible()
+    expect(operators.ben.get_by_text("200.00 EUR in 2 entries", exact=True)).to_be_visible()
     operators.check_screen(operators.ben, "proposal")
     entries = operators.show_entries()
     expect(entries.get_by_text(first_reference).first).to_be_visible()

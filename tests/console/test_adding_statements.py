@@ -17,7 +17,7 @@ REFUSED_PAYOUT = "0192b7c1e4a07d3f9c5b2a8e6f104e88"
 @pytest.fixture
 def bank(office, tmp_path):
     bank = BankByHand.in_folder(office.harness.engine, tmp_path)
-    with closing(bank.kept):
+    with closing(bank.kept), bank.answering():
         yield bank
 
 
@@ -53,7 +53,7 @@ def test_statement_is_booked_after_a_second_operator_compares_and_approves_it(of
 
     ben = log_in(open_tab(office.url), office.ben)
     ben.goto(ada.url)
-    expect(ben.get_by_text("200.00 EUR in 2 entries")).to_be_visible()
+    expect(ben.get_by_text("200.00 EUR in 2 entries", exact=True)).to_be_visible()
     expect(ben.get_by_text(f"10.00 EUR, payment {REFUSED_PAYOUT} (AC04)")).to_be_visible()
     inspect(ben, "statement-proposal")
     with ben.context.expect_page() as opened:

@@ -8,6 +8,7 @@ import pytest
 
 import banks.iso20022.added
 from accounting.actions.fields import RawFile
+from accounting.errors import Deferred
 from holdfast.approvals import store
 from holdfast.approvals.executor import Executor
 from holdfast.approvals.worker import execute_all
@@ -77,8 +78,14 @@ class Story:
         engine = self.bank.engine
         with engine.connect() as connection:
             request = store.find_next(connection, [])
-        if request is not None:
-            Executor(engine, load_settings()).take(request)
+        if request is None:
+            return
+        executor = Executor(engine, load_settings())
+        try:
+            executor.take(request)
+        except Deferred:
+            self.bank.previewer.answer_next()
+            executor.take(request)
 
     preview = execute
 

@@ -4,7 +4,7 @@ from accounting.actions.context import CommandSession, Context
 from infra.settings import Settings
 
 
-def execute(harness, command, *, operator="ada", approver="ben", **settings):
+def execute(harness, command, *, operator="ada", approver="ben", prepares=False, **settings):
     """Execute a command in the harness's unit of work and return its result; `settings` override defaults."""
     session = CommandSession(
         engine=harness.engine,
@@ -14,5 +14,7 @@ def execute(harness, command, *, operator="ada", approver="ben", **settings):
         operator=operator,
         approver=approver if command.policy.what else None,
     )
+    if prepares:
+        command.prepare(session)
     with harness.transactions.begin(command.policy.name) as work:
         return command.execute(Context(session, work))

@@ -64,6 +64,7 @@ class Export:
     form: str
     content: bytes
     transfers: tuple[Transfer, ...]
+    is_whole: bool
 
 
 class TrueBank:
@@ -123,7 +124,9 @@ class TrueBank:
         ids = [_bank_id(style.ids, transfer, number, position) for position, transfer in enumerate(listed)]
         write = self._write_mt940 if style.form == "mt940" else self._write_camt
         content = write(start, end, [*zip(listed, ids, strict=True)], style, number)
-        return Export(style.form, content, tuple(transfers))
+        return Export(
+            style.form, content, tuple(transfers), (start.time(), end.time()) == (time(), _END_OF_DAY)
+        )
 
     def _write_mt940(self, start, end, listed, style, number):
         def amount(instant, day):

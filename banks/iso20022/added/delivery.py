@@ -8,12 +8,11 @@ loses it. The reader recognises a file by its hash, so one that is delivered twi
 import hashlib
 import os
 import time
-from contextlib import suppress
 
 import structlog
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from nacl.exceptions import CryptoError
-from nacl.public import PublicKey, SealedBox
+from nacl.public import SealedBox
 from nacl.signing import SigningKey
 from sqlalchemy import Engine
 
@@ -29,11 +28,6 @@ from infra.failpoints import failpoint
 log = structlog.get_logger(__name__)
 
 
-def seal(content: bytes, terms: ReadingTerms) -> bytes:
-    """Encrypt a file so that only the connector can read it; it does not share the installation's key."""
-    return SealedBox(PublicKey(terms.public_key)).encrypt(content)
-
-
 class Delivery:
     """Delivers approved files. Use it in the reader's thread, so that no file is being read meanwhile."""
 
@@ -42,13 +36,13 @@ class Delivery:
         self._engine = engine
         self._profile = profile
         self._box = SealedBox(key)
-        self._terms = ReadingTerms.of(profile, bytes(key.public_key))
+        self.terms = ReadingTerms.of(profile, bytes(key.public_key))
         # Two operators stand in for the bank's PGP signature. The reader empties this folder without PGP too.
         self._inbox = profile.folders.done / VERIFIED
 
     def publish_terms(self) -> None:
         """Let operators add files if the profile has `bank.by_hand`, and otherwise stop them."""
-        terms = self._terms if self._profile.bank.by_hand else None
+        terms = self.terms if self._profile.bank.by_hand else None
         with self._engine.begin() as connection:
             if store.find_terms(connection) != terms:
                 store.save_terms(connection, terms)
@@ -65,6 +59,13 @@ class Delivery:
             if not self._is_in_a_folder(added):
                 self._deliver(added)
 
+    def decrypt(self, sealed: bytes) -> bytes | None:
+        """Return what `terms.seal` has encrypted; None if that was for another key."""
+        try:
+            return self._box.decrypt(sealed)
+        except CryptoError:
+            return None
+
     def _is_in_a_folder(self, added: AddedFile) -> bool:
         """Whether the reader will find the file: in `done` after a restore, or under a name that it gave."""
         folders = self._profile.folders
@@ -76,10 +77,10 @@ class Delivery:
         )
 
     def _deliver(self, added: AddedFile) -> None:
-        if added.terms_digest != self._terms.digest:
+        if added.terms_digest != self.terms.digest:
             self._refuse(added, "was approved under another bank profile: add it again")
             return
-        content = self._decrypt(added)
+        content = self._read_content(added)
         if content is None:
             self._refuse(added, "was encrypted for another signing key of the connector: add it again")
             return
@@ -93,14 +94,11 @@ class Delivery:
         settled_ns = time.time_ns() - self._profile.folders.settle_seconds * 10**9
         os.utime(path, ns=(settled_ns, settled_ns))
 
-    def _decrypt(self, added: AddedFile) -> bytes | None:
+    def _read_content(self, added: AddedFile) -> bytes | None:
         with self._engine.begin() as connection:
             sealed = store.find_sealed(connection, added)
-        with suppress(CryptoError):
-            content = self._box.decrypt(sealed)
-            if hashlib.sha256(content).hexdigest() == added.sha256:
-                return content
-        return None
+        content = self.decrypt(sealed)
+        return content if content and hashlib.sha256(content).hexdigest() == added.sha256 else None
 
     def _refuse(self, added: AddedFile, reason: str) -> None:
         """Record the refusal without the file: one operator could have it read with `bank files retry`."""

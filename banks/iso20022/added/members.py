@@ -10,7 +10,7 @@ import re
 import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -20,6 +20,7 @@ from banks.iso20022.formats.detection import EXPORT_INSTEAD, Format, format_of
 from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.formats.xml_files import has_mixed_messages
 from banks.iso20022.statements.added_names import added_name
+from banks.iso20022.statements.refusals import as_unreadable, is_own_failure, storable
 from banks.iso20022.transport.archives import SizeLimit, unpack
 from banks.iso20022.transport.folders import free_path
 from banks.settlements.reports import recognise
@@ -31,6 +32,7 @@ _MAX_MEMBERS: Final = 1_000
 # An archive, however nested, and then XML with messages of several kinds.
 _MAX_DEPTH: Final = 2
 _MAX_NAME: Final = 100
+_UNPACKED: Final = ".unpacked"
 
 
 class Refused(Exception):
@@ -44,51 +46,54 @@ class Member:
     path: Path
     kind: MessageKind
     sha256: str
+    # Its name in the upload.
+    given_name: str
 
     @property
     def name(self) -> str:
         """Its name in the journal."""
         suffix = "sta" if self.kind is MessageKind.MT940 else "xml"
-        return added_name(self.path.stem, self.sha256, suffix)
+        return added_name(Path(self.given_name).stem, self.sha256, suffix)
 
 
 @contextmanager
-def refusing(path: Path) -> Iterator[None]:
-    """Turn any defect of this file into `Refused`. Like the reader, quote no error but `Unreadable`."""
+def refusing(name: str) -> Iterator[None]:
+    """Turn any defect of the file with this name into `Refused`, as the reader would refuse it."""
     try:
         yield
-    except Unreadable as error:
-        raise Refused(": ".join(filter(None, (path.name, error.cause, error.upload_remedy)))) from None
-    except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
-        raise Refused(f"{path.name}: cannot be read ({type(error).__name__}): export it again") from None
+    except Exception as error:
+        if isinstance(error, Refused | MemoryError) or is_own_failure(error):
+            raise
+        unreadable = as_unreadable(error)
+        parts = (name, unreadable.cause, unreadable.upload_remedy)
+        raise Refused(storable(": ".join(filter(None, parts)))) from None
 
 
-@contextmanager
-def open_members(name: str, content: bytes) -> Iterator[list[Member]]:
+def read_members(name: str, content: bytes, folder: Path) -> list[Member]:
     """
-    Yield an upload's distinct members in its own order; their files last until the block ends.
+    Put an upload's distinct members into a folder, under their names in the journal; return them in order.
 
     Raises:
         Refused: it is past a limit, or any part of it is damaged or no statement or status report.
     """
-    with TemporaryDirectory(prefix="holdfast-added-") as folder:
-        upload = Path(folder) / plain_name(name)
-        upload.write_bytes(content)
-        distinct: dict[str, Member] = {}
-        size_bytes = 0
-        with refusing(upload):
-            if len(content) > MAX_BYTES:
-                raise Unreadable(f"is larger than {MAX_BYTES >> 20} MiB: {EXPORT_LESS}")
-            for count, member in enumerate(_members_of(upload, depth=1), start=1):
-                size_bytes += member.path.stat().st_size
-                if size_bytes > MAX_BYTES:
-                    raise Unreadable(_LIMIT.message)
-                if count > _MAX_MEMBERS:
-                    raise Unreadable(f"contains more than {_MAX_MEMBERS:,} files: {EXPORT_LESS}")
-                distinct.setdefault(member.sha256, member)
-            if not distinct:
-                raise Unreadable("contains no file: export days for which the bank has made a statement")
-        yield [*distinct.values()]
+    upload = folder / _UNPACKED / plain_name(name)
+    upload.parent.mkdir()
+    upload.write_bytes(content)
+    distinct: dict[str, Member] = {}
+    size_bytes = 0
+    with refusing(upload.name):
+        if len(content) > MAX_BYTES:
+            raise Unreadable(f"is larger than {MAX_BYTES >> 20} MiB", EXPORT_LESS)
+        for count, member in enumerate(_members_of(upload, depth=1), start=1):
+            size_bytes += member.path.stat().st_size
+            if size_bytes > MAX_BYTES:
+                raise Unreadable(_LIMIT.message)
+            if count > _MAX_MEMBERS:
+                raise Unreadable(f"contains more than {_MAX_MEMBERS:,} files", EXPORT_LESS)
+            distinct.setdefault(member.sha256, member)
+        if not distinct:
+            raise Unreadable("contains no file", "export days for which the bank has made a statement")
+    return [replace(member, path=member.path.rename(folder / member.name)) for member in distinct.values()]
 
 
 def plain_name(name: str) -> str:
@@ -100,11 +105,11 @@ def plain_name(name: str) -> str:
 
 def _members_of(path: Path, *, depth: int) -> Iterator[Member]:
     """Yield the files that the reader would book as they are, without unpacking them further."""
-    with refusing(path):
+    with refusing(path.name):
         form = _format_of(path)
         if form is Format.MT940 or (form is Format.XML and not has_mixed_messages(path)):
             kind = MessageKind.MT940 if form is Format.MT940 else _kind_of(path)
-            yield Member(path, kind, hashlib.sha256(path.read_bytes()).hexdigest())
+            yield Member(path, kind, hashlib.sha256(path.read_bytes()).hexdigest(), path.name)
             return
         if depth > _MAX_DEPTH:
             raise Unreadable("has messages inside one another", EXPORT_INSTEAD)
@@ -117,7 +122,7 @@ def _unpack(path: Path) -> list[Path]:
     with TemporaryDirectory(dir=path.parent) as folder:
         unpacked = unpack(path, path.name, Path(folder), limit=_LIMIT)
         if unpacked.damaged:
-            raise Unreadable(f"{unpacked.damaged[0]}: export it again, as a ZIP without a password")
+            raise Unreadable(unpacked.damaged[0], "export it again, as a ZIP without a password")
         path.unlink()
         return [file.replace(free_path(path.with_name(plain_name(file.name)))) for file in unpacked.files]
 
@@ -125,7 +130,7 @@ def _unpack(path: Path) -> list[Path]:
 def _kind_of(path: Path) -> MessageKind:
     kind, _ = kind_of(path)
     if kind is MessageKind.RETURN:
-        raise Unreadable("announces returns (pacs.004): leave it out, since the statement has them too")
+        raise Unreadable("announces returns (pacs.004)", "leave it out, since the statement has them too")
     return kind
 
 
@@ -135,7 +140,7 @@ def _format_of(path: Path) -> Format:
     except Unreadable:
         if recognise(path) is not None:
             raise Unreadable(
-                "is a payment provider's report: leave it out, and let the connector fetch it or find it in"
-                " its folder `in`"
+                "is a payment provider's report",
+                "leave it out, and let the connector fetch it or find it in its folder `in`",
             ) from None
         raise

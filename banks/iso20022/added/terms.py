@@ -1,4 +1,4 @@
-"""The part of a bank profile that decides how a file is read, for the `approvals` process, which has none."""
+"""The part of a bank profile that decides how a file is read; an approval ends when it changes."""
 
 import json
 from collections.abc import Mapping
@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, Final, Self
 
+from nacl.public import PublicKey, SealedBox
+
 from banks.iso20022.profile import Profile
 
-# No path or credential, since every operator can read it. `payments` has only what makes it a valid profile.
+# No path or credential, since every operator can read it. Open proposals have the digest of these.
 _STORED: Final[dict[str, Any]] = {
     "bank": {"id", "time_zone"},
     "accounts": True,
@@ -34,10 +36,9 @@ class ReadingTerms:
         )
         return cls({name: part for name, part in settings.items() if part}, public_key)
 
-    @property
-    def profile(self) -> Profile:
-        """A profile that reads files as the connector's does. Its other settings are the defaults."""
-        return Profile.model_validate(self.settings)
+    def seal(self, content: bytes) -> bytes:
+        """Encrypt a file so that only the connector can read it; it does not share the installation's key."""
+        return SealedBox(PublicKey(self.public_key)).encrypt(content)
 
     @property
     def digest(self) -> str:

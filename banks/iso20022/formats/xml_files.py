@@ -263,6 +263,8 @@ def read_elements(
                     parent.remove(before)
                 previous[name] = element
         except etree.XMLSyntaxError as error:
+            if error.code == etree.ErrorTypes.ERR_NO_MEMORY:
+                raise MemoryError from None
             if error.code in _ENCODING_ERRORS:
                 raise _wrong_encoding(source.encoding, error.lineno) from None
             # The parser reports a stray ampersand only when the file ends without a semicolon.

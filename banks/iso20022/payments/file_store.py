@@ -16,7 +16,7 @@ WAITS_IN_OUT: Final = "it still waits in the folder `out`, uncollected"
 
 # Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
 _INCOMING = """
-    SELECT file, 'in' AS direction, CASE state WHEN 'read' THEN 'read' ELSE 'refused' END AS state,
+    SELECT file, 'in' AS direction, CASE state WHEN 'retry' THEN 'refused' ELSE state END AS state,
            CASE state WHEN 'retry' THEN 'waits to be read again' ELSE coalesce(sentence, '') END AS sentence,
            statements, entries, received_at AS at
     FROM connector.received_files
@@ -246,6 +246,18 @@ def retry_bank_file(connection: Connection, file: str) -> bool:
         {"file": file},
     )
     return asked.rowcount > 0
+
+
+def dismiss_bank_file(connection: Connection, file: str) -> bool:
+    """Mark a refused file as needing nothing more; return whether there is such a file."""
+    dismissed = connection.execute(
+        text("""
+            UPDATE connector.received_files SET state = 'dismissed'
+            WHERE file = :file AND state IN ('refused', 'retry')
+        """),
+        {"file": file},
+    )
+    return dismissed.rowcount > 0
 
 
 def cancel_payments(connection: Connection, file: str, end_to_end_ids: Sequence[str]) -> None:

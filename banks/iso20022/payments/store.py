@@ -351,6 +351,18 @@ def find_file_ids(connection: Connection, message_ids: Collection[str]) -> set[s
     return {*found.scalars()}
 
 
+def find_reported_payments(connection: Connection, message_ids: Sequence[str]) -> list[Row]:
+    """Return the amount and state of each payment of these files."""
+    rows = connection.execute(
+        text("""
+            SELECT end_to_end_id, amount_minor, currency, state, reason, hold_reason FROM connector.transfers
+            WHERE message_id = ANY(:ids) ORDER BY seq
+        """),
+        {"ids": [*message_ids]},
+    )
+    return [*rows.mappings()]
+
+
 def find_statuses(connection: Connection, message_id: str) -> list[Row]:
     """Return the payments of a file, each with the last status that the bank gave it."""
     rows = connection.execute(

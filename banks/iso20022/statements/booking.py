@@ -45,6 +45,7 @@ from banks.iso20022.statements.lines import (
     printable,
     version_id,
 )
+from banks.iso20022.statements.observing import BookedStatement, Observer
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.periods import GapPart, Part, Period, divide, part_of_new_entry, part_of_repeat
 from banks.iso20022.statements.reading_store import payer_context
@@ -94,12 +95,14 @@ class _Summary:
 class StatementBook:
     """Books statements in the caller's transaction."""
 
-    def __init__(self, profile: Profile, vault: Vault) -> None:
+    def __init__(self, profile: Profile, vault: Vault, *, dry_run_folder: Path | None = None) -> None:
+        """A dry run writes no file, and has the files that it has read so far in `dry_run_folder`."""
         terms = profile.statements
         self._profile = profile
         self._vault = vault
         self._rules = Rules.of(profile)
-        self._earlier = EarlierFiles(profile.folders)
+        self._earlier = EarlierFiles(profile.folders, keeps_notes=dry_run_folder is None)
+        self._dry_run_folder = dry_run_folder
         self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
     def book(
@@ -111,6 +114,7 @@ class StatementBook:
         *,
         rules: Rules,
         is_added: bool,
+        observer: Observer | None = None,
     ) -> FileOutcome:
         """Book a camt or MT940 file; return a summary for `bank files`.
 
@@ -138,22 +142,39 @@ class StatementBook:
                 summary=summary,
                 tally=tally,
                 read_ahead=None if rules.as_release_0_12 else partial(ahead.entries_of, position),
+                observer=observer,
             )
+            warned = len(summary.warnings)
             reading.read(iter(batches.__next__, []))
             if tally is not None and reading.compared.booked:
                 overlaps.overrule(tally, reading.compared.booked, reading.compared.new)
             if is_added:
                 reading.refuse_contradiction()
             summary.lines += reading.writer.lines
-        for earlier, tallies in overlaps.tallies.items():
-            if earlier != file and any(tally.to_book for tally in tallies.values()):
-                self._book_proven(connection, earlier, tallies, summary, rules)
-        overlaps.save()
-        _complete_paged_statements(connection, summary)
-        for warning in summary.warnings:
-            log.warning("bank_statement_warning", file=file, sentence=warning)
+            if observer is not None:
+                observer.note_statement(reading.describe(summary.warnings[warned:]))
+        self._finish(connection, overlaps, summary, rules, observer)
         entries = sum(surveyed.entries for surveyed in surveys)
         return FileOutcome(statements=len(surveys), entries=entries, sentence=summary.describe(entries))
+
+    def _finish(
+        self,
+        connection: Connection,
+        overlaps: Overlaps,
+        summary: _Summary,
+        rules: Rules,
+        observer: Observer | None,
+    ) -> None:
+        """Book what a file's statements prove or complete of earlier files, and log its warnings."""
+        warned = len(summary.warnings)
+        for earlier, tallies in overlaps.proven.items():
+            self._book_proven(connection, earlier, tallies, summary, rules, observer=observer)
+        overlaps.save()
+        _complete_paged_statements(connection, summary)
+        if observer is not None:
+            observer.note_warnings(summary.warnings[warned:])
+        for warning in summary.warnings:
+            log.warning("bank_statement_warning", file=overlaps.file, sentence=warning)
 
     def rules_of(self, connection: Connection, path: Path, file: str) -> Rules:
         """Return the rules by which a file was first read, or is to be."""
@@ -171,10 +192,19 @@ class StatementBook:
         )
 
     def _book_proven(
-        self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary, rules: Rules
+        self,
+        connection: Connection,
+        file: str,
+        tallies: Mapping[int, Tally],
+        summary: _Summary,
+        rules: Rules,
+        *,
+        observer: Observer | None,
     ) -> None:
         """Book the entries of an earlier file that were taken for repeats, and are now proven not to be."""
         path = self._profile.folders.done / file
+        if self._dry_run_folder is not None and (self._dry_run_folder / file).exists():
+            path = self._dry_run_folder / file
         keep_alive = partial(reading_store.keep_alive, connection)
         try:
             its_rules = self.rules_of(connection, path, file)
@@ -209,6 +239,7 @@ class StatementBook:
                 file=file,
                 summary=_Summary(),
                 tally=tallies[position],
+                observer=observer,
             )
             reading.read(iter(batches.__next__, []))
             lines += reading.writer.lines
@@ -253,6 +284,7 @@ class _Reading:
     tally: Tally | None
     # Reads its entries a second time; None where days are not compared by amount.
     read_ahead: Callable[[], Iterable[Entry]] | None = None
+    observer: Observer | None = None
     comparison: DayComparison | None = None
     compared: ComparedDays = field(default_factory=ComparedDays)
     # The ids of the booked entries of the compared days, and the gaps that those days' new entries fill.
@@ -292,6 +324,7 @@ class _Reading:
             surveyed=self.surveyed,
             file=self.file,
             kept=self.kept,
+            observer=self.observer,
         )
 
     def read(self, batches: Iterator[list[Entry]]) -> None:
@@ -323,6 +356,9 @@ class _Reading:
             self.summary.warnings += self._entry_warnings()
         if closes:
             self._close()
+
+    def describe(self, warnings: Sequence[str]) -> BookedStatement:
+        return BookedStatement(self.surveyed, self.overlapping, self.compared.booked.keys(), warnings)
 
     @property
     def _by_notifications(self) -> bool:

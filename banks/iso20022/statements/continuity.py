@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from enum import StrEnum
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
-from banks.iso20022.calendars import BankDays
+from banks.iso20022.calendars import BankDays, StatementCalendar
 from banks.iso20022.formats.amounts import decimal_text
 from ledger.statement_order import Extent, in_order
 
@@ -248,6 +248,18 @@ def find_problems(
         before = statement
     if before is not None and every_business_day:
         yield from _missing(before, until, days)
+
+
+def find_export_gaps(
+    statements: Sequence[ReadStatement], calendar: StatementCalendar
+) -> Iterator[tuple[date, tuple[date, date]]]:
+    """Yield for each gap in one account's statements the day on which they resume, and the days to export."""
+    for before, after in pairwise(in_order(sort_by_number(statements))):
+        problems = find_problems(
+            [before, after], calendar.days, every_business_day=calendar.every_business_day, until=date.min
+        )
+        if any(problem.what in (Break.GAP, Break.MISSING_DAY) for problem in problems):
+            yield after.first_day, days_to_export(before.last_day, after.first_day, calendar.days)
 
 
 def _balance_break(before: ReadStatement, after: ReadStatement, days: BankDays) -> Iterator[Problem]:

@@ -18,6 +18,7 @@ from banks.iso20022.statements import reading_store, statuses
 from banks.iso20022.statements.added_names import is_added
 from banks.iso20022.statements.booking import FileOutcome, StatementBook
 from banks.iso20022.statements.decisions import Rules
+from banks.iso20022.statements.observing import Observer
 from banks.iso20022.statements.surveys import Survey, survey
 
 
@@ -54,11 +55,13 @@ def parse_file(path: Path, profile: Profile, *, name: str, sha256: str, rules: R
     )
 
 
-def book_file(connection: Connection, book: StatementBook, parsed: ParsedFile) -> FileOutcome:
+def book_file(
+    connection: Connection, book: StatementBook, parsed: ParsedFile, *, observer: Observer | None = None
+) -> FileOutcome:
     """Book a file and record it as read, in the caller's transaction; raise `Unreadable` to refuse it."""
     applied = statuses.apply_reports(connection, parsed.reports) if parsed.reports else None
     if applied is None:
-        outcome = _book_entries(connection, book, parsed)
+        outcome = _book_entries(connection, book, parsed, observer)
         statuses.refresh_held_files(connection)
     else:
         outcome = FileOutcome(statements=0, entries=applied.entries, sentence=applied.summary)
@@ -69,7 +72,9 @@ def book_file(connection: Connection, book: StatementBook, parsed: ParsedFile) -
     return outcome
 
 
-def _book_entries(connection: Connection, book: StatementBook, parsed: ParsedFile) -> FileOutcome:
+def _book_entries(
+    connection: Connection, book: StatementBook, parsed: ParsedFile, observer: Observer | None
+) -> FileOutcome:
     if parsed.kind is not MessageKind.RETURN:
         return book.book(
             connection,
@@ -78,6 +83,7 @@ def _book_entries(connection: Connection, book: StatementBook, parsed: ParsedFil
             parsed.surveys,
             rules=parsed.rules,
             is_added=is_added(parsed.name, parsed.sha256),
+            observer=observer,
         )
     returns = parsed.returns
     quoted = {spelling for announced in returns for spelling in spellings(announced.end_to_end_id)}

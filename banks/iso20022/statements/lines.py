@@ -33,6 +33,7 @@ from banks.iso20022.statements.decisions import (
     known_after,
     named_files,
 )
+from banks.iso20022.statements.observing import Observer
 from banks.iso20022.statements.payee_checks import PayeeChecker
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.surveys import Survey
@@ -69,8 +70,17 @@ class LineWriter:
     """Writes the lines of one statement or notification, in the caller's transaction."""
 
     def __init__(
-        self, connection: Connection, vault: Vault, rules: Rules, surveyed: Survey, file: str, *, kept: Path
+        self,
+        connection: Connection,
+        vault: Vault,
+        rules: Rules,
+        surveyed: Survey,
+        file: str,
+        *,
+        kept: Path,
+        observer: Observer | None,
     ) -> None:
+        self._observer = observer
         self._payees = PayeeChecker(kept, file)
         self._connection = connection
         self._vault = vault
@@ -128,6 +138,8 @@ class LineWriter:
                 servicer_reference=entry.servicer_reference,
             )
             self._add(lines, place, awaits_breakdown=batch is not None)
+            if self._observer is not None:
+                self._observer.note_entry(self._file, name, entry, lines.values())
         self._flush()
 
     def settle(self, entries: Sequence[Entry]) -> None:
@@ -141,6 +153,8 @@ class LineWriter:
             lines = explain(entry, self._number, self._known, self._rules)
             self._settled |= {line.settles: None for line in lines if line.settles}
             self._note_paid_accounts(lines)
+            if self._observer is not None and any(line.settles for line in lines):
+                self._observer.note_settlement(entry, lines)
         self._flush()
 
     def _record_debited_ids(self, entries: Iterable[Entry]) -> None:
@@ -223,6 +237,8 @@ class LineWriter:
         )
         offset_name = f"{name.partition('.')[0]}.b0"
         self._add({offset_name: offset, **parts}, place)
+        if self._observer is not None:
+            self._observer.note_split(place.booked_on, parts.values())
         reading_store.close_batch(self._connection, name, offset_line=offset_name)
 
     def _supplement(self, statement_id: str) -> str:

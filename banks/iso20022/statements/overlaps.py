@@ -90,6 +90,15 @@ class Overlaps:
         for account, extracts in by_account.items():
             self._compare(account, extracts, states_periods=account not in without_period)
 
+    @property
+    def proven(self) -> dict[str, dict[int, Tally]]:
+        """The tallies of the earlier files that have entries to book."""
+        return {
+            file: tallies
+            for file, tallies in self.tallies.items()
+            if file != self.file and any(tally.to_book for tally in tallies.values())
+        }
+
     def overrule(self, tally: Tally, days: Collection[date], new: Collection[int]) -> None:
         """Note that amounts have decided these days of a statement, and found the entries `new`."""
         account = self._accounts[tally.extract]

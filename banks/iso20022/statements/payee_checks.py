@@ -23,6 +23,12 @@ _FILES = lookup_sql(
 )
 
 
+def find_mismatches(connection: Connection, file: str) -> list[str]:
+    """Return the payments whose debit in this incoming file names another account."""
+    query = text("SELECT end_to_end_id FROM connector.payee_mismatches WHERE file = :file ORDER BY 1")
+    return [*connection.scalars(query, {"file": file})]
+
+
 class PayeeChecker:
     """Records the debits of one incoming file that went to another account than the connector has sent."""
 

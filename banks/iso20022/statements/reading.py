@@ -20,7 +20,7 @@ from pathlib import Path
 
 import structlog
 from sqlalchemy import Connection, Engine
-from sqlalchemy.exc import DataError, DBAPIError, IntegrityError, SQLAlchemyError
+from sqlalchemy.exc import DBAPIError
 
 from banks.iso20022.formats.detection import MAX_FILE_BYTES, Format, archive_format, format_of
 from banks.iso20022.formats.messages import Unreadable
@@ -32,6 +32,7 @@ from banks.iso20022.statements.booking import StatementBook
 from banks.iso20022.statements.decisions import Rules
 from banks.iso20022.statements.file_booking import book_file, parse_file
 from banks.iso20022.statements.operator_decisions import OperatorDecisions
+from banks.iso20022.statements.refusals import as_unreadable, is_own_failure, sqlstate_of, storable
 from banks.iso20022.statements.releases import READING_ORDER, VERIFIED, read_order
 from banks.iso20022.transport.archives import Unpacked, unpack
 from banks.iso20022.transport.folders import (
@@ -55,7 +56,6 @@ from banks.settlements.reports import (
     read_settlements,
     recognise,
 )
-from banks.startup_errors import CannotStart
 from infra.crypto.encryption import Vault
 from infra.failpoints import failpoint
 from infra.files import write_whole
@@ -66,8 +66,6 @@ _READ = "read"
 _REFUSED = "refused"
 _NAMED_AT_MOST = 5
 _PARTS_PER_INSERT = 256
-# The SQLSTATE class "program limit exceeded", such as a value too long for an index.
-_TOO_LARGE = "54"
 # The kind of a file that was refused by those checks.
 _UNVERIFIED = "unverified"
 
@@ -179,7 +177,7 @@ class FileReader:
                     self._recalled.pop(path.name, None)
                 count += 1
             except (OSError, DBAPIError) as error:
-                if isinstance(error, DBAPIError) and (error.connection_invalidated or not _sqlstate(error)):
+                if isinstance(error, DBAPIError) and (error.connection_invalidated or not sqlstate_of(error)):
                     # The database is unavailable, for every file.
                     raise
                 # The next pass tries this file again; it must not block the files behind it.
@@ -216,10 +214,15 @@ class FileReader:
             else:
                 self._admit(path, arrival_name, path, is_trusted=not needs_signature)
         except Exception as error:
-            if _is_ours(error):
+            if is_own_failure(error):
                 raise
             row = {"file": self._names(arrival_name, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
-            facts = {"statements": 0, "entries": 0, "state": _REFUSED, "sentence": _refusal_reason(error)}
+            facts = {
+                "statements": 0,
+                "entries": 0,
+                "state": _REFUSED,
+                "sentence": storable(str(as_unreadable(error))),
+            }
             self._refuse(path, {**row, **facts})
             return members
         finally:
@@ -274,9 +277,9 @@ class FileReader:
                 return self._unpack(path, arrival_name, {**row, "kind": form}, as_release_0_12=is_old)
             self._read(path, name, sha256, rules)
         except Exception as error:
-            if _is_ours(error):
+            if is_own_failure(error):
                 raise
-            self._refuse(path, {**row, "state": _REFUSED, "sentence": _refusal_reason(error)})
+            self._refuse(path, {**row, "state": _REFUSED, "sentence": storable(str(as_unreadable(error)))})
         return []
 
     def recall(self) -> int:
@@ -442,7 +445,7 @@ def _peek_report(path: Path) -> Report | None:
     try:
         return _as_report(path)
     except Exception as error:
-        if _is_ours(error):
+        if is_own_failure(error):
             raise
         return None
 
@@ -464,21 +467,3 @@ def digest(path: Path) -> str:
         if size > MAX_FILE_BYTES:
             return hashlib.sha256(b"%d " % size + file.read(1 << 20)).hexdigest()
         return hashlib.file_digest(file, "sha256").hexdigest()
-
-
-def _sqlstate(error: Exception) -> str:
-    return getattr(getattr(error, "orig", None), "sqlstate", None) or ""
-
-
-def _is_ours(error: Exception) -> bool:
-    """Whether an error is the connector's own failure (database, disk) rather than a defect of the file."""
-    of_content = isinstance(error, DataError | IntegrityError) or _sqlstate(error).startswith(_TOO_LARGE)
-    return isinstance(error, OSError | SQLAlchemyError | CannotStart) and not of_content
-
-
-def _refusal_reason(error: Exception) -> str:
-    """Return the reason for refusing a file; omit database messages, which quote the file's content."""
-    if not isinstance(error, Unreadable):
-        return f"can't be booked ({type(error).__name__})"
-    # The reason may quote the file, and PostgreSQL stores neither NUL nor a lone surrogate.
-    return "".join(character if character.isprintable() else " " for character in str(error))

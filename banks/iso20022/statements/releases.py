@@ -40,8 +40,9 @@ def read_order(folders: Folders) -> dict[str, int]:
 class EarlierFiles:
     """For each release, the sizes by name of the files that had been read when newer rules took effect."""
 
-    def __init__(self, folders: Folders) -> None:
+    def __init__(self, folders: Folders, *, keeps_notes: bool = True) -> None:
         self._folders = folders
+        self._keeps_notes = keeps_notes
         self._sizes: dict[str, dict[str, int]] = {}
         for release in ("0.2", "0.3", "0.4"):
             self._load(release, partial(_list, folders.done))
@@ -69,11 +70,13 @@ class EarlierFiles:
 
     def _load(self, release: str, find: Callable[[], _Files]) -> None:
         note = self._note(release)
-        if not note.exists():
-            write_durably(
-                note, json.dumps({name: status.st_size for name, status in find().items()}).encode()
-            )
-        self._sizes[release] = json.loads(note.read_bytes())
+        if note.exists():
+            self._sizes[release] = json.loads(note.read_bytes())
+            return
+        sizes = {name: status.st_size for name, status in find().items()}
+        if self._keeps_notes:
+            write_durably(note, json.dumps(sizes).encode())
+        self._sizes[release] = sizes
 
     def _read_so_far(self, path: Path, name: str) -> _Files:
         """Return the files in `done`, and those that a restore has taken out of it, as it may have `path`."""

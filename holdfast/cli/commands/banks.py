@@ -42,6 +42,7 @@ from workers.shops.bank_files.commands import (
     ConfirmBankList,
     DeclareFilesLost,
     DiscardBankFile,
+    DismissBankFile,
     ResolveBankFile,
     RetryBankFile,
 )
@@ -74,6 +75,7 @@ add_command(account_app, "instructions", ChooseReceivingAccount)
 add_command(account_app, "payouts", ChoosePayoutAccount)
 add_command(files_app, "add", AddBankFiles)
 add_command(files_app, "retry", RetryBankFile)
+add_command(files_app, "dismiss", DismissBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
 add_command(files_app, "resolve", ResolveBankFile)
 add_command(files_app, "discard", DiscardBankFile)

@@ -34,6 +34,8 @@ from workers.query.operators.proposal_lists import BatchList, find_done, find_li
 
 # How long a page waits for the `approvals` process before it shows the request as queued.
 WAIT_SECONDS: Final = 5.0
+# For a command that takes longer, such as the dry run of a statement. Proxies give up after a minute.
+_LONGEST_WAIT_SECONDS: Final = 45.0
 _MAX_DIGITS: Final = 18
 
 
@@ -133,7 +135,7 @@ def _explain(command: str) -> str:
 def await_outcome(operator: Operator, number: int) -> Proposal | None:
     """Wait for the `approvals` process; None if the request is still queued."""
     try:
-        return operator.wait(number, seconds=WAIT_SECONDS)
+        return operator.wait(number, seconds=WAIT_SECONDS, at_most_seconds=_LONGEST_WAIT_SECONDS)
     except CommandFailed:
         return None
 

@@ -149,7 +149,7 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         "A file was refused, stopped or not collected, an upload's outcome is unknown, or the bank holds a"
         " payment.",
         forms={
-            "refused": {"bank-files-retry": "Read again"},
+            "refused": {"bank-files-retry": "Read again", "bank-files-dismiss": "Dismiss"},
             "unknown": {"bank-files-resolve": "Resolve"},
             "uncollected": {"bank-files-resolve": "Resolve"},
             "stopped": {"bank-files-discard": "Discard"},

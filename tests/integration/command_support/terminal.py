@@ -13,7 +13,7 @@ A test marked `typed_names` runs as before `migrate --finalize`: as the owner, w
 
 import os
 import re
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import pairwise
 from threading import current_thread, main_thread
 
@@ -24,6 +24,7 @@ from sqlalchemy import event, text
 
 from accounting.actions.policy import Approval
 from accounting.actions.store import Action, record_actions
+from accounting.errors import Deferred
 from accounting.journal.safeguard_log import has_changed_safeguards
 from accounting.operators.store import enforce_logins, insert_operator
 from holdfast.approvals import store
@@ -87,7 +88,9 @@ class Logins:
         executor = Executor(self._approvals, load_settings())
         with self._approvals.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             while (request := store.find_next(connection, [])) is not None:
-                executor.take(request)
+                # It is taken again until the other process has answered.
+                with suppress(Deferred):
+                    executor.take(request)
 
     def _login(self, role):
         login = fresh(role)

@@ -6,7 +6,7 @@ from typing import Any, Final
 from accounting.actions.command import WARNING, Facts
 from accounting.actions.context import Effect
 from accounting.amounts import money
-from banks.iso20022.added.payments import Change
+from banks.iso20022.added.preview import Change, Totals, describe_other_account
 from banks.iso20022.formats.messages import MessageKind
 
 ADD_BANK_FILES: Final = "bank files add"
@@ -22,7 +22,8 @@ def describe_added_files(effect: Effect) -> Iterator[tuple[str, Facts]]:
     """Yield a title and facts for each statement and status report, and for the payments of each file."""
     for member in sorted(effect[0]["details"]["preview"]["members"], key=_first_day):
         file = member["file"]
-        payments = [*map(_describe_payment, member["payments"])]
+        payments = [(WARNING, describe_other_account(paid)) for paid in member.get("other_accounts", ())]
+        payments += map(_describe_payment, member["payments"])
         if member["kind"] == MessageKind.STATUS:
             about = ", ".join(member["payment_files"]) or "none of Holdfast's payment files"
             unchanged = [("Payments", "it fails none")]
@@ -30,6 +31,9 @@ def describe_added_files(effect: Effect) -> Iterator[tuple[str, Facts]]:
             continue
         for statement in member["statements"]:
             yield _title(statement), [("File", file), *_describe_statement(statement)]
+        if lines := member.get("earlier_lines"):
+            earlier = f"{lines:,}: parts of booked batches, or entries that were in doubt"
+            yield "Entries of earlier files", [("File", file), ("New", earlier)]
         if payments:
             yield f"Payments in {file}", payments
 
@@ -51,7 +55,7 @@ def _describe_statement(statement: Mapping[str, Any]) -> Facts:
         return "not given" if amount_minor is None else money(amount_minor, statement["currency"])
 
     def total(count: int, name: str) -> str:
-        return f"{amount(name)} in {count:,} {'entry' if count == 1 else 'entries'}" if count else "none"
+        return _describe_total(count, statement[name], statement["currency"]) if count else "none"
 
     use = "" if statement["is_booked"] else "; it completes the format that is booked"
     return [
@@ -61,8 +65,36 @@ def _describe_statement(statement: Mapping[str, Any]) -> Facts:
         ("Credits", total(statement["credits"], "credited")),
         ("Debits", total(statement["debits"], "debited")),
         ("Closing balance", amount("closing")),
+        *_describe_outcome(statement),
         *((WARNING, warning) for warning in statement["warnings"]),
     ]
+
+
+def _describe_total(count: int, amount_minor: int, currency: str) -> str:
+    return f"{money(amount_minor, currency)} in {count:,} {'entry' if count == 1 else 'entries'}"
+
+
+def _describe_outcome(statement: Mapping[str, Any]) -> Facts:
+    """Return what the dry run has found. A proposal of release 0.12 had none."""
+    facts = []
+    if statement["is_booked"] and "new" in statement:
+        new = Totals(**statement["new"])
+        known = Totals(**{name: statement[name] - statement["new"][name] for name in Totals.__slots__})
+        facts.append(("New", _describe_totals(new, statement["currency"])))
+        facts.append(("Already booked", _describe_totals(known, statement["currency"])))
+    if missing := statement.get("missing"):
+        facts.append(("Missing before it", " to ".join(dict.fromkeys(missing))))
+    return facts
+
+
+def _describe_totals(totals: Totals, currency: str) -> str:
+    sides = (("credits", totals.credits, totals.credited), ("debits", totals.debits, totals.debited))
+    parts = [
+        f"{side} of {_describe_total(count, total_minor, currency)}"
+        for side, count, total_minor in sides
+        if count
+    ]
+    return "; ".join(parts) or "nothing"
 
 
 def _describe_payment(payment: Mapping[str, Any]) -> tuple[str, str]:

@@ -409,7 +409,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
     + " UNION ALL "
     + _cases(f"bank_debits WHERE {IS_OPEN_DEBIT}", "received_at", "debit_id"),
     TaskKind.BANK_FILES: _cases(
-        "connector.received_files WHERE state <> 'read'",
+        "connector.received_files WHERE state <> 'read' AND state <> 'dismissed'",
         "received_at",
         "file",
         what="'file'",

@@ -48,6 +48,26 @@ class RetryBankFile(Command):
         )
 
 
+class DismissBankFile(Command):
+    """
+    End the to-do item and the alert of a refused bank file that is not needed, or that another has replaced.
+
+    Nothing is booked or deleted, and a missing statement is still reported. `bank files retry` undoes it.
+    """
+
+    policy = Policy("bank files dismiss", Approval.ONE)
+    example = "camt053-2026-11-23.xml --why 'replaced by a new export'"
+    form = Form("Dismiss a refused bank file")
+
+    file: FileArgument
+
+    def execute(self, context: Context) -> Result:
+        if not file_store.dismiss_bank_file(context.connection, self.file):
+            raise CommandFailed(f"{self.file} is not a refused file: see `holdfast bank files list`")
+        context.record("bank_file_dismissed", self.file)
+        return Result({"file": self.file, "state": "dismissed"}, f"{self.file} is dismissed")
+
+
 class CancelHeldPayments(Command):
     """
     Mark payments as failed that the bank has accepted or held, and will not make. Needs two operators.

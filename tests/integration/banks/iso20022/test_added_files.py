@@ -5,22 +5,21 @@ import zipfile
 from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from accounting.actions.fields import RawFile
 from accounting.errors import CommandFailed
-from banks.iso20022.added import preview as previews
-from banks.iso20022.added.members import MAX_BYTES, Refused, open_members
-from banks.iso20022.added.preview import Previewer
+from banks.iso20022.added import dry_run
+from banks.iso20022.added.members import MAX_BYTES, Refused
 from banks.iso20022.profile import Pgp
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import BankByHand, as_report, zipped
-from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import Harness, unfinalized
-from tests.workflow_support.iso_connector import written
-from workers.shops.bank_files.adding_commands import AddBankFiles
+from tests.workflow_support.iso_connector import TABLES, written
+from tests.workflow_support.statement_files import mt940
+from tests.workflow_support.true_bank import DAYS, TrueBank
 
 CREDIT = iso.Entry("200.00", text=["ACME-100001"], servicer_reference="B-1")
 STATEMENT = iso.statement([CREDIT], "0.00", "200.00")
@@ -48,13 +47,14 @@ def bank(engine, tmp_path):
 @pytest.fixture
 def add(engine, bank):
     with closing(Harness(engine)) as harness:
-        yield lambda content, name="export": execute(harness, AddBankFiles(upload=RawFile.of(name, content)))
+        yield partial(bank.add, harness)
 
 
 def preview(bank, content, added_at=None):
-    with bank.engine.begin() as connection, open_members("export", content) as members:
-        previewer = Previewer(connection, bank.profile, added_at=added_at)
-        return [previewer.read(member) for member in members]
+    answer = bank.dry_run(content, added_at=added_at)
+    if answer.refusal:
+        raise Refused(answer.refusal)
+    return answer.members
 
 
 def changes(bank, content):
@@ -127,51 +127,70 @@ def test_small_batch_entry_netting_a_large_credit_against_deductions_gives_warni
     assert "such as 1.00 EUR on 2026-12-18, with credits of 100" in result.warning
 
 
-def has_warning(bank, *contents):
-    members = preview(bank, zipped({f"{number}.xml": content for number, content in enumerate(contents)}))
-    return any("twice" in warning for warning in members[-1].statements[0].warnings)
-
-
 ALTERED = replace(CREDIT, servicer_reference="B-2")
 RENUMBERED = STATEMENT.replace(b"<Ntry>", b"<Ntry><NtryRef>123456789</NtryRef>")
+# Each with the number of its new credits.
 LATER_EXPORTS = {
-    "the same entry": (iso.statement([CREDIT], "0", "200", sequence=2), 1, False),
-    "the same entry with more detail": (RENUMBERED.replace(b"S-1", b"S-2"), 1, False),
-    "the whole day with a second such entry": (
-        iso.statement([CREDIT, ALTERED], "0", "400", sequence=2),
-        2,
-        False,
-    ),
-    "the day's next statement": (iso.statement([ALTERED], "200", "400", sequence=2), 2, False),
-    "an altered reference": (iso.statement([ALTERED], "0", "200", sequence=2), 1, True),
+    "the same entry": (iso.statement([CREDIT], "0", "200", sequence=2), 0),
+    "the same entry with more detail": (RENUMBERED.replace(b"S-1", b"S-2"), 0),
+    "the whole day with a second such entry": (iso.statement([CREDIT, ALTERED], "0", "400", sequence=2), 1),
+    "the day's next statement": (iso.statement([ALTERED], "200", "400", sequence=2), 1),
+    "an altered reference": (iso.statement([ALTERED], "0", "200", sequence=2), 0),
     "a removed reference": (
         iso.statement([replace(CREDIT, servicer_reference="")], "0", "200", sequence=2),
-        1,
-        True,
+        0,
     ),
 }
 
 
 @pytest.mark.parametrize("is_one_upload", [False, True], ids=["after the first is booked", "in one upload"])
 @pytest.mark.parametrize("name", LATER_EXPORTS)
-def test_approver_is_warned_only_if_a_booked_credit_reappears_altered(bank, add, name, is_one_upload):
-    later, times, is_altered = LATER_EXPORTS[name]
+def test_preview_shows_as_new_only_the_credits_that_are_then_booked(bank, add, name, is_one_upload):
+    later, new_credits = LATER_EXPORTS[name]
     if not is_one_upload:
         bank.receive("first.xml", STATEMENT)
-    assert has_warning(bank, *([STATEMENT, later] if is_one_upload else [later])) is is_altered
-    add(zipped({"a.xml": STATEMENT, "b.xml": later}))
+    upload = zipped({"a.xml": STATEMENT, "b.xml": later})
+    [statement] = preview(bank, upload)[-1].statements
+    assert statement.new.credits == new_credits
+    assert statement.warnings == []
+    add(upload)
     bank.read_added()
-    assert bank.amounts() == [20_000] * times
+    assert bank.amounts() == [20_000] * (1 + new_credits)
 
 
-def test_repeated_mt940_export_gives_a_warning_only_if_altered(bank):
+def test_approver_is_warned_if_a_notification_has_a_booked_amount_under_another_reference(bank, add):
+    bank.configure('book_by = "camt.054"')
+    bank.receive("first.xml", iso.notification([CREDIT]))
+    assert add(iso.notification([CREDIT]) + b"\n").warning is None
+    assert "may book entries twice" in add(iso.notification([ALTERED])).warning
+
+
+def test_dry_run_changes_neither_the_journal_nor_a_folder(bank, tmp_path):
+    def state():
+        tables = [bank.query(f"SELECT t::text FROM connector.{table} AS t") for table in TABLES.split(", ")]
+        return tables, {path: path.stat().st_mtime_ns for path in tmp_path.rglob("*")}
+
+    file = written(bank, "w-1", "w-2")
+    members = {
+        "a.xml": iso.statement([CREDIT, debit("10.00", end_to_end_id="w-1")], "0", "190"),
+        "b.xml": iso.status_report(file, "RJCT"),
+    }
+    before = state()
+    assert changes(bank, zipped(members)) == {"w-1": "settles", "w-2": "fails"}
+    assert state() == before
+
+
+def test_preview_has_an_entry_of_an_earlier_member_that_a_later_one_proves(bank, add):
+    def statement(number, opening, euros):
+        credit = (f":61:2612181218C{euros},NTRFNONREF", ":86:ACME-100001")
+        return mt940(f"{opening}", f"{opening + euros}", *credit, number=f"{number}")
+
     bank.configure('book_by = "mt940"')
-    bank.receive("first.sta", MT940)
-    again = MT940.replace(b"S-1", b"S-2").replace(b"NONREF", b"NONREF//B-2")
-    assert not has_warning(bank, again)
-    bank.receive("again.sta", again)
-    assert bank.amounts() == [20_000]
-    assert has_warning(bank, again.replace(b"ACME-100001", b"ACME-100001."))
+    upload = zipped({"1": statement(1, 0, 25), "3": statement(3, 65, 25), "2": statement(2, 25, 40)})
+    assert [member.earlier_lines for member in preview(bank, upload)] == [0, 0, 1]
+    add(upload)
+    bank.read_added()
+    assert bank.amounts() == [2_500, 4_000, 2_500]
 
 
 @pytest.mark.parametrize(
@@ -232,9 +251,9 @@ def test_upload_past_a_limit_is_refused(add, pack, cause):
 
 
 def test_entries_of_all_zip_members_count_against_one_limit(add, monkeypatch):
-    monkeypatch.setattr(previews, "MAX_ENTRIES", 5)
+    monkeypatch.setattr(dry_run, "MAX_ENTRIES", 3)
     days = {f"{number}.xml": iso.statement([CREDIT, CREDIT], sequence=number) for number in (1, 2)}
-    with pytest.raises(CommandFailed, match="more than 5 entries: export fewer days"):
+    with pytest.raises(CommandFailed, match="more than 3 entries: export fewer days"):
         add(zipped(days))
 
 
@@ -292,6 +311,22 @@ def test_camt_052_is_refused_unless_created_after_its_last_day(bank):
     with pytest.raises(Refused, match="does not say when it was created"):
         preview(bank, at_noon.replace(b"CreDtTm", b"Other"), next_week)
     assert preview(bank, at_noon.replace(b"18T21:00:00+01:00", b"18T23:00:01Z"), next_week)
+
+
+def test_camt_053_of_a_morning_is_refused_unless_the_rest_of_the_day_comes_with_it(bank, add):
+    morning, afternoon = TrueBank.with_days((10, 25)).export_intraday(DAYS[0], [9], is_numbered=True)
+    with pytest.raises(CommandFailed, match="created on its last day, 2026-12-07, and ends at 09:00: export"):
+        add(morning.content)
+    add(zipped({"a.xml": morning.content, "b.xml": afternoon.content}))
+    bank.read_added()
+    assert bank.closed()[-1][1] == 13_500
+
+
+def test_camt_053_that_ends_at_21_is_the_whole_day_if_created_later(bank, add):
+    day = TrueBank.with_days((10, 25)).export_days(DAYS[0], DAYS[0])
+    add(day.content.replace(b"T23:59:59</ToDtTm>", b"T21:00:00</ToDtTm>"))
+    bank.read_added()
+    assert bank.amounts() == [1_000, 2_500]
 
 
 def test_day_that_has_not_ended_is_refused_only_in_production(bank, add):
@@ -360,7 +395,7 @@ def test_preview_names_exactly_the_payments_that_the_connector_then_changes(bank
     assert dict(changed) == expected
 
 
-def test_rejection_after_a_booked_debit_is_previewed_but_fails_no_payment(bank, add):
+def test_rejection_after_a_booked_debit_fails_no_payment(bank, add):
     file = written(bank, "w-1", "w-2", "w-3")
     debited = statement_of(debit("30.00", batch=file))
     upload = zipped({"a.xml": debited, "b.xml": iso.status_report(file, "RJCT")})
@@ -368,23 +403,17 @@ def test_rejection_after_a_booked_debit_is_previewed_but_fails_no_payment(bank, 
     add(upload)
     bank.read_added()
     assert bank.query("SELECT state FROM connector.transfers") == ["settled"] * 3
-    assert shown == ["settles"] * 3 + ["fails"] * 3
+    assert shown == ["settles"] * 3
 
 
-def test_rejection_uploaded_with_debit_fails_the_payment_if_statement_is_refused(bank, add):
-    """
-    The preview cannot know whether the statement will be accepted, so it shows both possible
-    changes to the payment: `settles` and `fails`.
-    """
+def test_upload_is_refused_whole_if_the_reader_refuses_one_statement(bank, add):
     file = written(bank, "w-1")
     bank.receive("first.xml", STATEMENT)
     revised = statement_of(debit("10.00", end_to_end_id="w-1"))
-    upload = zipped({"a.xml": revised, "b.xml": iso.status_report(file, "RJCT")})
-    shown = [payment.change.value for member in preview(bank, upload) for payment in member.payments]
-    add(upload)
+    with pytest.raises(CommandFailed, match="was read before"):
+        add(zipped({"a.xml": revised, "b.xml": iso.status_report(file, "RJCT")}))
     bank.read_added()
-    assert bank.state("w-1") == ("rejected", "AC04")
-    assert shown == ["settles", "fails"]
+    assert bank.state("w-1") == ("pending", None)
 
 
 def test_disabling_manual_banking_refuses_new_files_but_still_books_approved_ones(bank, add):
@@ -421,8 +450,8 @@ def test_file_approved_before_a_profile_or_key_change_needs_adding_again(bank, a
 
 
 def test_added_file_that_the_connector_refuses_is_removed_from_the_waiting_files(bank, add):
-    bank.receive("first.xml", iso.statement([CREDIT, replace(CREDIT, servicer_reference="B-2")], "0", "400"))
     add(STATEMENT)
+    bank.receive("first.xml", iso.statement([CREDIT, replace(CREDIT, servicer_reference="B-2")], "0", "400"))
     bank.read_added()
     assert bank.query("SELECT state FROM connector.received_files ORDER BY received_at") == [
         "read",

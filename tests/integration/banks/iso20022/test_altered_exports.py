@@ -1,12 +1,12 @@
 """An old export that an operator has altered books nothing twice, although its days and balances are true."""
 
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from itertools import permutations
 
 import pytest
 
-from accounting.actions.fields import RawFile
+from accounting.errors import CommandFailed
 from tests.integration.banks.iso20022.exported_ranges import (
     HISTORY,
     RANGES,
@@ -17,10 +17,8 @@ from tests.integration.banks.iso20022.exported_ranges import (
 )
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import BankByHand, zipped
-from tests.workflow_support.commands import execute
 from tests.workflow_support.exports import Booking, export
 from tests.workflow_support.harness import Harness
-from workers.shops.bank_files.adding_commands import AddBankFiles
 
 LARGE = iso.Entry("200.00", text=["ACME-100001"], servicer_reference="B-1")
 SMALL = iso.Entry("100.00", text=["ACME-100002"], servicer_reference="B-2")
@@ -44,7 +42,7 @@ def bank(engine, tmp_path):
 @pytest.fixture
 def add(engine, bank):
     def add(content):
-        result = execute(harness, AddBankFiles(upload=RawFile.of("export", content)))
+        result = bank.add(harness, content)
         bank.read_added()
         return result
 
@@ -71,13 +69,26 @@ ALTERED = {
 
 
 @pytest.mark.parametrize("name", ALTERED)
-def test_altered_statement_books_nothing_even_when_retried(bank, add, name):
+def test_altered_statement_books_nothing(bank, add, name):
     add(iso.statement([LARGE, SMALL], "0", "300"))
-    add(ALTERED[name])
+    if "batch" in name:
+        with pytest.raises(CommandFailed, match="export only the days"):
+            add(ALTERED[name])
+    else:
+        add(ALTERED[name])
+    assert bank.amounts() == [20_000, 10_000]
+
+
+def test_altered_statement_that_was_approved_early_is_refused_even_when_retried(engine, bank):
+    with closing(Harness(engine)) as harness:
+        bank.add(harness, ALTERED["two entries as one batch"])
+    bank.send(iso.statement([LARGE, SMALL], "0", "300"))
+    bank.read_added()
     bank.execute("UPDATE connector.received_files SET state = 'retry' WHERE state = 'refused'")
     bank.read_added()
     assert bank.amounts() == [20_000, 10_000]
-    assert ["export only the days" in refusal for refusal in refusals(bank)] == [True] * ("batch" in name)
+    [refusal] = refusals(bank)
+    assert "export only the days" in refusal
 
 
 @pytest.mark.parametrize("form", ["camt.053", "mt940"])
@@ -90,7 +101,8 @@ def test_entry_that_is_altered_in_an_overlapping_export_is_booked_once(bank, add
     add(export(history, december(7), december(10), form))
     day = ({first, last} - {10} or {10}).pop() if is_moved else 10
     history[1] = Booking(december(day), 100, "ACME-100001.")
-    add(export(history, december(first), december(last), form))
+    with suppress(CommandFailed):
+        add(export(history, december(first), december(last), form))
     assert bank.amounts().count(10_000) == 1
 
 
@@ -141,13 +153,13 @@ def test_paged_export_that_overlaps_a_booked_statement_books_only_its_new_entry(
     add(iso.statement([LARGE], "0", "200", sequence=2, pages=NOT_THE_LAST_PAGE))
     later = replace(SMALL, servicer_reference="B-3", day=december(21))
     second = iso.statement([SMALL, later], "200", "400", sequence=2, pages=LAST_PAGE, day=december(21))
-    period = b"<FrToDt><FrDtTm>2026-12-18T00:00:00</FrDtTm><ToDtTm>2026-12-21T23:00:00</ToDtTm></FrToDt>"
+    period = b"<FrToDt><FrDtTm>2026-12-18T00:00:00</FrDtTm><ToDtTm>2026-12-21T23:59:59</ToDtTm></FrToDt>"
     add(second.replace(b"<Acct>", period + b"<Acct>"))
     assert bank.amounts() == [20_000, 10_000, 10_000]
 
 
 def test_pages_of_several_days_may_have_different_ids_and_repeat_the_balances(bank, add):
-    period = b"<FrToDt><FrDtTm>2026-12-14T00:00:00</FrDtTm><ToDtTm>2026-12-18T23:00:00</ToDtTm></FrToDt>"
+    period = b"<FrToDt><FrDtTm>2026-12-14T00:00:00</FrDtTm><ToDtTm>2026-12-18T23:59:59</ToDtTm></FrToDt>"
     for number, (entry, pages) in enumerate([(LARGE, NOT_THE_LAST_PAGE), (SMALL, LAST_PAGE)]):
         page = again(entry, pages=pages, statement_id=f"P-{number}")
         add(page.replace(b"<Acct>", period + b"<Acct>"))

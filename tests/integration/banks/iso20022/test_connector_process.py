@@ -91,6 +91,6 @@ def test_connector_with_its_own_encryption_key_reads_an_added_file(running, conn
     running.start()
     exported = iso.statement([iso.Entry("12.50", text=["ACME-1"])], "0.00", "12.50")
     with closing(Harness(connector.engine)) as harness:
-        execute(harness, AddBankFiles(upload=RawFile.of("export.xml", exported)))
+        execute(harness, AddBankFiles(upload=RawFile.of("export.xml", exported)), prepares=True)
     running.wait_for_log("bank_file_read")
     assert [line["amount"] for line in connector.emitted()] == [1250]

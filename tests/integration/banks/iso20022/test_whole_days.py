@@ -1,5 +1,6 @@
 """Whole days are compared with the booked ones by amount, so each entry is booked once in any export."""
 
+import json
 from collections import Counter
 from dataclasses import replace
 from datetime import date
@@ -8,6 +9,7 @@ from random import Random
 
 import pytest
 
+from accounting.actions.disclosure import ReplyKey
 from banks.iso20022.statements.feed import STATEMENT_CLOSED
 from tests.integration.banks.iso20022.exported_ranges import breaks, events, start_again
 from tests.workflow_support.by_hand import BankByHand
@@ -36,6 +38,23 @@ def deliver(bank, *exports):
         book_by(bank, export.form)
         summary = bank.send(export.content)
     return summary
+
+
+def add_as_previewed(bank, harness, export):
+    """Have operators add an export, and check that it books what its dry run has shown."""
+    book_by(bank, export.form)
+    key = ReplyKey()
+    answer = bank.dry_run(export.content, reply_key=key.public)
+    assert answer.refusal is None
+    before = len(bank.emitted())
+    bank.add(harness, export.content)
+    bank.read_added()
+    new = [(line["booked_at"][:10], line["amount"], line["text"]) for line in bank.emitted()[before:]]
+    shown = key.open(json.dumps(answer.entries))["entries"]
+    assert [(entry["day"], abs(entry["amount"]), entry["text"]) for entry in shown] == new
+    [statement] = answer.members[0].statements
+    assert statement.new.credited + statement.new.debited == sum(amount for _, amount, _ in new)
+    assert statement.warnings == []
 
 
 def booked(bank):
@@ -70,16 +89,19 @@ def check_complete(bank, true_bank):
 
 @pytest.mark.matrix(keep=12)
 @pytest.mark.parametrize("seed", range(150))
-def test_each_true_entry_is_booked_once_however_the_bank_exports_it(bank, seed):
+def test_each_true_entry_is_booked_once_however_the_bank_exports_it(bank, harness, seed):
     random = Random(seed)  # noqa: S311 - repeatable test data
     true_bank = TrueBank.at_random(random)
     exported = set()
     for export in random_exports(true_bank, random):
-        deliver(bank, export)
+        if export.is_whole and random.random() < 0.5:
+            add_as_previewed(bank, harness, export)
+        else:
+            deliver(bank, export)
         exported.update(export.transfers)
         assert refusals(bank) == []
         assert booked(bank) == as_booked(exported)
-    deliver(bank, true_bank.export_days(MONDAY, FRIDAY, **any_style(random)))
+    add_as_previewed(bank, harness, true_bank.export_days(MONDAY, FRIDAY, **any_style(random)))
     check_complete(bank, true_bank)
 
 

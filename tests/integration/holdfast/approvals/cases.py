@@ -8,18 +8,17 @@ database is in production mode, and every approval limit is 0.
 import json
 import tomllib
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 
-from nacl.public import PrivateKey
-from sqlalchemy import text
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from banks.iso20022.added.store import save_terms
-from banks.iso20022.added.terms import ReadingTerms
+from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.profile import Profile
 from holdfast.command_names import current_name
 from infra.crypto.destinations import destination_context
+from infra.crypto.encryption import Vault
 from ledger.ids import key_id
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.command_support.file_debits import (
@@ -32,6 +31,7 @@ from tests.integration.command_support.recorded_messages import a_message, recor
 from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.by_hand import answering_dry_runs
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
@@ -47,7 +47,7 @@ from tests.workflow_support.events import (
     order_postponed,
     refund_requested,
 )
-from tests.workflow_support.harness import Harness, unfinalized
+from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, unfinalized
 from tests.workflow_support.iso_connector import PROFILE
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import ReturnCredit
@@ -59,6 +59,8 @@ from workers.payout.transfers.store import ShopPayout
 from workers.shops.terms.commands import UpdateShop
 
 CASES = {}
+# What a case keeps running until its test ends.
+RUNNING = ExitStack()
 EVIDENCE = ("--paid", "--evidence", "a letter")
 
 
@@ -207,11 +209,15 @@ def _a_payment_file(world, missing_since):
 
 @case("bank files add")
 def an_exported_statement(world):
-    profile = Profile.model_validate(tomllib.loads(PROFILE))
-    with world.harness.engine.begin() as connection:
-        # No connector runs here to read what an earlier case has added.
-        connection.execute(text("DELETE FROM connector.added_files"))
-        save_terms(connection, ReadingTerms.of(profile, bytes(PrivateKey.generate().public_key)))
+    engine = world.harness.engine
+    by_hand = PROFILE.replace("[bank]", "[bank]\nby_hand = true").replace("every_seconds = 1\n", "")
+    profile = Profile.model_validate(tomllib.loads(by_hand))
+    # This connector only makes dry runs, so it has not read what an earlier case has added.
+    world.harness.execute("DELETE FROM connector.added_files")
+    delivery = Delivery(engine, profile, Ed25519PrivateKey.generate())
+    delivery.publish_terms()
+    RUNNING.close()
+    RUNNING.enter_context(answering_dry_runs(engine, profile, Vault(ENCRYPTION_KEY), delivery))
     exported = iso.statement([iso.Entry("1.00")], "0.00", "1.00", message_id=fresh("M"), day=date(2025, 1, 2))
     return Case(("bank", "files", "add", "-"), stdin=exported.decode())
 

@@ -1,5 +1,6 @@
 """Two operators add a bank's files: on the command line and in the console, under their own logins."""
 
+from contextlib import closing
 from dataclasses import replace
 from datetime import date
 
@@ -7,6 +8,7 @@ import pytest
 from sqlalchemy import text
 from sqlalchemy.exc import ProgrammingError
 
+from accounting.actions.fields import RawFile
 from banks.iso20022.added.members import MAX_BYTES
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
 from tests.integration.holdfast.console.office import Browser, text_of, value_of
@@ -14,6 +16,9 @@ from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import BankByHand, zipped
 from tests.workflow_support.iso_connector import written
 from tests.workflow_support.schemas import group_roles
+from tests.workflow_support.statement_files import OTHER_BUYER
+from tests.workflow_support.true_bank import DAYS, Ids, TrueBank
+from workers.shops.bank_files.adding_commands import AddBankFiles
 
 TEXT = "ACME-100001 <script>alert(1)</script> from Erika Mustermann"
 CREDIT = iso.Entry("200.00", text=[TEXT], servicer_reference="B-1")
@@ -25,7 +30,8 @@ FORM = "/actions/bank-files-add"
 @pytest.fixture
 def bank(staff, tmp_path):
     bank = BankByHand.in_folder(staff.harness.engine, tmp_path)
-    yield bank
+    with bank.answering():
+        yield bank
     bank.kept.close()
 
 
@@ -153,9 +159,58 @@ def test_altered_copy_of_an_approved_statement_is_not_booked(staff, bank, propos
     assert approve(staff, true).exit_code == 0
     assert "stays open" in approve(staff, altered).err
     bank.read_added()
-    assert "may book entries twice" in approve(staff, altered).err
+    assert approve(staff, altered).exit_code == 0
     bank.read_added()
     assert bank.amounts() == [20_000]
+
+
+def test_approver_sees_what_is_new_what_is_booked_and_what_is_missing(staff, bank, propose):
+    true_bank = TrueBank.with_days((10,), (20,), (30,), (40, -5), (50,))
+    monday, _, _, thursday, friday = DAYS
+    for day in (monday, thursday):
+        bank.send(true_bank.export_days(day, day).content)
+    number = propose(true_bank.export_days(thursday, friday, ids=Ids.NONE).content)
+    shown = staff.run(staff.ben, "proposal", "show", number).out
+    assert "Credits: 90.00 EUR in 2 entries" in shown
+    assert "New: credits of 50.00 EUR in 1 entry" in shown
+    assert "Already booked: credits of 40.00 EUR in 1 entry; debits of 5.00 EUR in 1 entry" in shown
+    assert "Missing before it: 2026-12-08 to 2026-12-09" in shown
+    entries = staff.run(staff.ben, "proposal", "show", number, "--entries", "--json").json["entries"]
+    assert [entry["amount"] for entry in entries] == [5_000]
+
+
+def test_approver_is_warned_of_a_debit_that_names_another_account(staff, bank, propose):
+    written(bank, "w-1")
+    debit = iso.Entry("10.00", "DBIT", end_to_end_id="w-1", code="PMNT/ICDT/ESCT", payee=OTHER_BUYER)
+    shown = staff.run(staff.ben, "proposal", "show", propose(iso.statement([debit], "10", "0"))).out
+    assert "Warning: the debit of payment w-1 names another account" in shown
+    assert bank.query("SELECT file FROM connector.payee_mismatches") == []
+
+
+def test_approval_is_refused_if_the_reader_would_now_refuse_the_file(staff, bank, propose):
+    number = propose(TrueBank.with_days((10,)).export_days(DAYS[0], DAYS[1]).content)
+    bank.send(TrueBank.with_days((11,)).export_days(DAYS[0], DAYS[0]).content)
+    assert "lacks entries that are booked" in approve(staff, number).err
+    bank.read_added()
+    assert bank.query("SELECT state FROM connector.received_files") == ["read"]
+
+
+def test_approval_is_refused_if_the_file_would_book_more_than_was_shown(staff, bank, propose):
+    bank.receive("earlier.xml", STATEMENT)
+    number = propose(STATEMENT + b"\n")
+    bank.execute("TRUNCATE connector.lines, connector.statements, connector.extracts CASCADE")
+    assert "now books more than was shown" in approve(staff, number).err
+
+
+def test_other_requests_are_executed_while_an_upload_waits_for_the_connector(staff, tmp_path):
+    bank = BankByHand.in_folder(staff.harness.engine, tmp_path)
+    with closing(bank.kept):
+        bank.receive("a.pdf", b"%PDF-1.7")
+        waiting = staff.operator(staff.ada).submit(AddBankFiles(upload=RawFile.of("a.zip", EXPORT)))
+        assert staff.run(staff.ada, "bank", "files", "dismiss", "a.pdf").exit_code == 0
+        assert staff.state_of(waiting) == "given"
+        bank.execute("UPDATE connector.previews SET asked_at = asked_at - interval '3 minutes'")
+        assert "connector has not read the file" in staff.operator(staff.ada).wait(waiting).complained
 
 
 def test_approval_is_refused_if_it_would_add_an_unpreviewed_zip_member(staff, bank, propose):
@@ -173,6 +228,10 @@ def test_approval_is_refused_if_it_would_add_an_unpreviewed_zip_member(staff, ba
             {"approvals", "bank"},
         ),
         ("UPDATE connector.added_files SET sealed = ''", {"bank"}),
+        ("INSERT INTO connector.previews (name, answer) SELECT '', '' WHERE false", {"bank"}),
+        ("UPDATE connector.previews SET answer = ''", {"bank"}),
+        ("SELECT answer FROM connector.previews", {"approvals", "bank"}),
+        ("DELETE FROM connector.lines", {"bank"}),
         ("UPDATE connector.reading_terms SET public_key = ''", {"bank"}),
         ("INSERT INTO connector.reading_terms VALUES (true, '{}', '') ON CONFLICT DO NOTHING", {"bank"}),
         ("UPDATE proposals SET sealed = NULL, effect = NULL WHERE false", {"approvals"}),

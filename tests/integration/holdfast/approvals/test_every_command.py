@@ -9,7 +9,7 @@ from accounting.audit.invariants import operators as audit
 from accounting.operators.commands import RemoveOperator
 from holdfast.approvals.catalogue import all_commands
 from tests.integration.command_support.lost_transfers import ListingBank
-from tests.integration.holdfast.approvals.cases import CASES, World
+from tests.integration.holdfast.approvals.cases import CASES, RUNNING, World
 from tests.integration.holdfast.console.office import text_of
 from tests.workflow_support.dual_control import RETIRED, two_operator_commands
 from workers.recovery import restore_reconciliation
@@ -37,6 +37,12 @@ def _clear_data_loss(harness):
     yield
     if harness.execute("SELECT 1 FROM forgotten"):
         harness.execute("TRUNCATE forgotten, connector.journal")
+
+
+@pytest.fixture(autouse=True)
+def _stop_what_runs():
+    with RUNNING:
+        yield
 
 
 def approves_in_a_shell(staff, who, case, printed, **options):

@@ -11,6 +11,7 @@ from holdfast.cli.app import main
 from holdfast.console.pages import taking
 from tests.integration.holdfast.console.office import value_of
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.by_hand import answering_dry_runs
 from tests.workflow_support.events import fresh
 from tests.workflow_support.takes import answering, connector_by_hand
 
@@ -96,11 +97,13 @@ def test_viewing_payee_accounts_needs_the_finance_role_and_is_logged(connector, 
 
 
 def test_signer_is_warned_until_an_added_statement_is_decided(connector, file, ada, ben):
-    Delivery(connector.engine, connector.profile, Ed25519PrivateKey.generate()).publish_terms()
+    delivery = Delivery(connector.engine, connector.profile, Ed25519PrivateKey.generate())
+    delivery.publish_terms()
     connector.execute("UPDATE connector.payment_files SET created_at = created_at - interval '1 day'")
     export = {"upload": ("export.xml", iso.statement([], "0.00", "0.00"))}
     review = ada.post("/actions/bank-files-add", data={"csrf": ada.csrf, "why": "daily"}, files=export)
-    assert ada.submit("/confirm", token=value_of(review, "token")).status_code == 200
+    with answering_dry_runs(connector.engine, connector.profile, connector.vault, delivery):
+        assert ada.submit("/confirm", token=value_of(review, "token")).status_code == 200
     page = ben.read(f"/bank/file?id={file}")
     assert "may show it as paid: export.xml. Have that statement approved or rejected" in page
 

@@ -240,8 +240,8 @@ def test_file_in_another_encoding_is_refused_unless_release_0_12_read_it(tmp_pat
 
 
 @pytest.mark.parametrize(
-    "text", ["Straß’ für".encode("cp1252"), b"a\x81b"], ids=["partly UTF-8", "undefined"]
-)  # noqa: RUF001
+    "text", ["Straß\u2019 für".encode("cp1252"), b"a\x81b"], ids=["partly UTF-8", "undefined"]
+)
 def test_entry_keeps_its_id_where_the_decoders_disagree(tmp_path, text):
     (tmp_path / "file.sta").write_bytes(mt940("0", "12.50", CREDIT, ":86:TEXT").replace(b"TEXT", text))
     [(_, entry), _] = read_statements(tmp_path / "file.sta")

@@ -7,6 +7,7 @@ from accounting.errors import CommandFailed
 from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.workflow_support.by_hand import answering_dry_runs
 from tests.workflow_support.takes import ask, downloads, switch
 
 STRANGERS = "DE02300209000106531065"
@@ -76,9 +77,11 @@ def test_cancelled_download_returns_its_money_and_is_not_downloaded_again(market
 
 @pytest.fixture
 def delivery(market):
-    delivery = Delivery(market.connector.engine, market.connector.profile, Ed25519PrivateKey.generate())
+    connector = market.connector
+    delivery = Delivery(connector.engine, connector.profile, Ed25519PrivateKey.generate())
     delivery.publish_terms()
-    yield delivery
+    with answering_dry_runs(connector.engine, connector.profile, connector.vault, delivery):
+        yield delivery
     market.harness.execute("UPDATE proposals SET state = 'rejected' WHERE state = 'proposed'")
 
 
