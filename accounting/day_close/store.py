@@ -10,13 +10,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, select, text
 
 from accounting.day_close.checks import DayOutcome, Reconciled, Safeguarded
 from accounting.journal.debts import awaits_clawback_sql
-from accounting.reconciliation.store import carry_forward
+from accounting.reconciliation.store import OperatingAccount, carry_forward
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.bulk import insert_rows
@@ -80,6 +80,19 @@ class DayRecord:
         )
 
 
+class DueDay(NamedTuple):
+    """A day to check; without a new statement, operators may have acted since its record."""
+
+    currency: str
+    day: date
+    has_new_statement: bool
+
+
+def subject_of(account: OperatingAccount) -> str:
+    """Return the subject of an account's reconciliation records."""
+    return f"{account.bank_id}/{account.key}"
+
+
 def as_records(
     connection: Connection, reconciled: Sequence[Reconciled], safeguarded: Safeguarded | None
 ) -> list[DayRecord]:
@@ -87,7 +100,7 @@ def as_records(
     records = [
         DayRecord(
             kind=DayRecordKind.RECONCILIATION,
-            subject=f"{reconciliation.account.bank_id}/{reconciliation.account.key}",
+            subject=subject_of(reconciliation.account),
             currency=reconciliation.account.currency,
             day=reconciliation.day,
             statements=_count_complete(reconciliation),
@@ -133,9 +146,9 @@ def try_begin_day_close(connection: Connection) -> bool:
 
 def find_due_days(
     connection: Connection, *, settled_seconds: float, look_again: bool = False
-) -> list[tuple[str, date]]:
+) -> list[DueDay]:
     """
-    Return the (currency, day) pairs that have a closed statement not yet covered by a record.
+    Return each currency's days that have a closed statement not yet covered by a record.
 
     Only past days count: during a day, the ledger is ahead of the last statement. A day is skipped if it
     ended, or one of its statements closed, within `settled_seconds`, if its lines are still being compared
@@ -144,9 +157,20 @@ def find_due_days(
     acted since.
     """
     return [
-        (row.currency, row.day)
+        DueDay(*row)
         for row in connection.execute(text(_DUE), {"settled": settled_seconds, "again": look_again})
     ]
+
+
+def find_failed_days(connection: Connection, currency: str, *, after: date) -> list[date]:
+    """Return a currency's later days on which the latest record of some subject is not OK."""
+    query = text(f"""
+        SELECT DISTINCT day FROM (
+            SELECT DISTINCT ON (kind, subject, day) day, verdict FROM day_records
+            WHERE currency = :currency AND day > :after ORDER BY kind, subject, day, number DESC
+        ) AS latest WHERE verdict <> '{DayOutcome.OK}'
+    """)
+    return [*connection.scalars(query, {"currency": currency, "after": after})]
 
 
 _LAST: Final = "ORDER BY kind DESC, subject DESC, currency DESC, day DESC, number DESC LIMIT 1"
@@ -186,7 +210,7 @@ _DUE: Final = f"""
         GROUP BY a.currency, s.last_day, a.bank_id, a.account_key
         HAVING max(s.received_at) > clock_timestamp() - {_LOOKS_BACK}
     )
-    SELECT currency, day FROM days
+    SELECT currency, day, true FROM days
     WHERE CAST(day + 1 AS timestamp) AT TIME ZONE 'UTC' <= clock_timestamp() - make_interval(secs => :settled)
       AND closed > coalesce((
             SELECT max(statements) FROM day_records AS r
@@ -202,7 +226,8 @@ _DUE: Final = f"""
             SELECT FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")} AND {_UNCOMPARED})
       AND NOT EXISTS ({_AWAITS_CLAWBACK})
     UNION
-    SELECT currency, day FROM ({NEWEST_RECORDS}) AS newest WHERE :again AND verdict <> '{DayOutcome.OK}'
+    SELECT currency, day, false FROM ({NEWEST_RECORDS}) AS newest
+    WHERE :again AND verdict <> '{DayOutcome.OK}'
     ORDER BY day, currency
 """
 

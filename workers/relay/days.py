@@ -4,8 +4,11 @@ End-of-day reconciliation: once a statement has closed, evaluate the day and rec
 A shortfall pauses payouts, as `holdfast payouts pause` does, until operators resume them.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import date
+from functools import partial
 from time import monotonic
 from typing import Final
 
@@ -17,17 +20,22 @@ from accounting.day_close.checks import DayOutcome, check_day
 from accounting.day_close.store import (
     DayRecord,
     DayRecordKind,
+    DueDay,
     as_records,
     find_day_records,
     find_due_days,
+    find_failed_days,
     find_newest_records,
+    subject_of,
     try_begin_day_close,
     write_record,
 )
+from accounting.reconciliation.store import OperatingAccount
 from infra.postgres.engine import lift_time_outs
 from infra.settings import PausePayoutsOn
 from workers.payout.pauses.store import pause_all
 from workers.shops.bank_files.awaited_debits import leave_out_waiting
+from workers.shops.bank_files.statement_gaps import sum_awaited_payments
 
 log = structlog.get_logger(__name__)
 
@@ -47,6 +55,8 @@ class Days:
         self._pause_on = pause_on
         self._settled_seconds = settled_seconds
         self._looked_again_at = monotonic()
+        # The days that wait for a statement, with what it may explain. Checking a day reads all postings.
+        self._waiting: dict[tuple[str, date], Counter[OperatingAccount]] = {}
 
     def record(self) -> bool:
         """Evaluate and record the days that are due; always return False (no more work)."""
@@ -55,12 +65,34 @@ class Days:
             if not try_begin_day_close(connection):
                 return False
             lift_time_outs(connection)
+            if look_again:
+                self._waiting.clear()
             due = find_due_days(connection, settled_seconds=self._settled_seconds, look_again=look_again)
-            for currency, day in leave_out_waiting(connection, due):
-                self._keep(as_records(connection, *check_day(connection, currency, day)))
+            for currency, day in leave_out_waiting(connection, _with_later_days(connection, due)):
+                self._check(connection, currency, day)
         if look_again:
             self._looked_again_at = monotonic()
         return False
+
+    def _check(self, connection: Connection, currency: str, day: date) -> None:
+        """Record a day, unless a statement that is still awaited can explain all that it finds missing."""
+        sum_awaited = partial(
+            sum_awaited_payments, connection, currency, day, settled_seconds=self._settled_seconds
+        )
+        if (currency, day) in self._waiting and self._waiting[currency, day] == sum_awaited():
+            return
+        self._waiting.pop((currency, day), None)
+        found = as_records(connection, *check_day(connection, currency, day))
+        alarming = [
+            record
+            for record in found
+            if record.verdict is DayOutcome.SHORTFALL or must_pause(self._pause_on, record, ())
+        ]
+        awaited_minor = sum_awaited() if alarming else Counter()
+        if alarming and all(_is_explained(record, awaited_minor) for record in alarming):
+            self._waiting[currency, day] = awaited_minor
+            return
+        self._keep(found)
 
     def _keep(self, found: Sequence[DayRecord]) -> None:
         """Store new or changed end-of-day results, and pause payouts if the policy requires it."""
@@ -90,6 +122,32 @@ class Days:
                 _pause(connection, [record for record in written if record.paused_payouts])
         for record in written:
             _log_record(record)
+
+
+def _with_later_days(connection: Connection, due: Sequence[DueDay]) -> list[tuple[str, date]]:
+    """
+    Return the days to check: those that are due, after the later ones that their statements may correct.
+
+    A day stays due until it is recorded, so in this order a crash skips no correction.
+    """
+    later = {
+        (found.currency, day)
+        for found in due
+        if found.has_new_statement
+        for day in find_failed_days(connection, found.currency, after=found.day)
+    }
+    return [*dict.fromkeys([*sorted(later), *((found.currency, found.day) for found in due)])]
+
+
+def _is_explained(record: DayRecord, awaited_minor: Counter[OperatingAccount]) -> bool:
+    """Whether the payments that accounts' gaps may hold are enough for a record's missing money."""
+    is_of_clients = record.kind is DayRecordKind.SAFEGUARDING
+    explained_minor = sum(
+        amount_minor
+        for account, amount_minor in awaited_minor.items()
+        if (account.purpose == "clients" if is_of_clients else subject_of(account) == record.subject)
+    )
+    return 0 < -record.difference_minor <= explained_minor
 
 
 def must_pause(pause_on: PausePayoutsOn, found: DayRecord, before: Sequence[DayRecord]) -> bool:

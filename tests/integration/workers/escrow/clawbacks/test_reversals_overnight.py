@@ -205,7 +205,8 @@ def test_day_is_not_due_for_closing_while_a_clawback_is_queued(new_shop):
     def is_due():
         with shop.harness.engine.begin() as connection:
             close_statements(connection)
-            return (shop.currency, yesterday()) in find_due_days(connection, settled_seconds=0)
+            due = find_due_days(connection, settled_seconds=0)
+        return (shop.currency, yesterday()) in [(found.currency, found.day) for found in due]
 
     shop = new_shop()
     sale = shop.sold()

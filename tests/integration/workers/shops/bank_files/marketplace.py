@@ -35,6 +35,10 @@ def debit(amount_minor, **details):
     return -amount_minor, {"code": _ISSUED, "payer": "", **details}
 
 
+def pauses(market):
+    return market.cli("payouts", "status", "--json").json
+
+
 def open_connector(engine, folder):
     """Return a connector with an empty journal and a new account, at a bank without holidays."""
     number = f"12030000{secrets.randbelow(10**10):010d}"

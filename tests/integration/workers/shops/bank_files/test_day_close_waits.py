@@ -2,13 +2,9 @@
 
 from datetime import timedelta
 
-from tests.integration.workers.shops.bank_files.marketplace import debit
+from tests.integration.workers.shops.bank_files.marketplace import debit, pauses
 from tests.workflow_support.iso_connector import publish
 from workers.query.operators.tasks import TaskKind
-
-
-def pauses(market):
-    return market.cli("payouts", "status", "--json").json
 
 
 def assign(market, file):
