@@ -1,0 +1,64 @@
+"""
+Files that release 0.12.0 read give the same events after a restore, even where it was wrong.
+
+Holdfast may still have those entries, and operators may have acted on them.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.integration.banks.iso20022.exported_ranges import events
+from tests.integration.banks.iso20022.release_0_12 import FILES, SETTINGS
+from tests.workflow_support.harness import unfinalized
+
+PUBLISHED = json.loads(Path(__file__).with_name("release_0_12.json").read_text())
+
+
+@pytest.fixture
+def bank(bank):
+    bank.configure(**SETTINGS)
+    return bank
+
+
+def published(bank):
+    return dict(events(bank))
+
+
+def read_before_finalization(bank):
+    with unfinalized(bank.engine, "0151"):
+        for name, content in FILES.items():
+            bank.receive(name, content)
+
+
+def test_files_are_read_as_by_release_0_12_until_the_upgrade_is_final(bank):
+    read_before_finalization(bank)
+    assert published(bank) == PUBLISHED
+
+
+@pytest.mark.parametrize("has_read_since", [False, True], ids=["at once", "after a new file"])
+def test_files_of_release_0_12_publish_the_same_events_after_a_restore(bank, has_read_since):
+    read_before_finalization(bank)
+    done = {path.name: path.read_bytes() for path in bank.profile.folders.done.glob("[!.]*")}
+    if has_read_since:
+        bank.receive("again.xml", FILES["first.xml"] + b"\n")
+    bank.forget_everything()
+    bank.configure(**SETTINGS)
+    bank.reader.start()
+    assert published(bank) == PUBLISHED
+    assert [*bank.profile.folders.refused.iterdir()] == []
+    assert {name: (bank.profile.folders.done / name).read_bytes() for name in done} == done
+
+
+def test_the_same_files_are_read_by_the_new_rules_if_they_are_new(bank):
+    for name, content in FILES.items():
+        bank.receive(name, content)
+    refused = bank.query("SELECT file FROM connector.received_files WHERE state = 'refused' ORDER BY file")
+    assert refused == ["imitated.sta", "latin-1.xml", "new-ids.zip", "utf-16.sta"]
+    assert [(line["amount"], line["kind"]) for line in bank.emitted()] == [
+        (10_000, "payment"),
+        (2_500, "payment"),
+        (2_500, "payment"),
+        (500, "charge"),
+    ]
