@@ -36,7 +36,9 @@ _EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' \\
     -e '/^ALERT_WEBHOOK_URL=/c ALERT_WEBHOOK_URL=http://127.0.0.1:8099/alerts' /etc/holdfast/machine.conf"""
 PROFILE = "/var/lib/holdfast-bank/profile.toml"
 _SUBSTITUTIONS = "; ".join(f"s/{theirs}/{ours}/" for theirs, ours in _OUR_ACCOUNT.items())
-PUT_IN_THE_ACCOUNT = f"sed -i '{_SUBSTITUTIONS}' {PROFILE}"
+# The tests' bank exports camt.053, also for a quiet day.
+_OUR_FORMAT = "/^book_by = /s/camt.052/camt.053/; /^every_business_day = /d"
+PUT_IN_THE_ACCOUNT = f"sed -i '{_SUBSTITUTIONS}; {_OUR_FORMAT}' {PROFILE}"
 # Unless a test chooses otherwise, the bank has a client, which gets each payment at once.
 USE_A_CLIENT = rf"""sed -i -e '/^by_hand = /d; /^write_at = /d' -e '/^\[payments\]/a every_seconds = 2' \
     -e '/^\[statements\]/a every_business_day = false' {PROFILE}"""
