@@ -48,6 +48,7 @@ from banks.iso20022.statements.lines import (
 from banks.iso20022.statements.observing import BookedStatement, Observer
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.periods import GapPart, Part, Period, divide, part_of_new_entry, part_of_repeat
+from banks.iso20022.statements.read_ahead import ReadAhead
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.releases import EarlierFiles
 from banks.iso20022.statements.surveys import (
@@ -129,9 +130,10 @@ class StatementBook:
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
         read = partial(read_statements, path, self._profile, as_release_0_12=rules.as_release_0_12)
         batches = in_batches(read())
-        ahead = _ReadAhead(connection, read)
+        ahead = ReadAhead(connection, read)
         for position, surveyed in enumerate(surveys):
             tally = overlaps.tallies[file].get(position)
+            own_batches, read_ahead = ahead.divide(position, surveyed, iter(batches.__next__, []))
             reading = _Reading(
                 connection=connection,
                 vault=self._vault,
@@ -141,11 +143,11 @@ class StatementBook:
                 file=file,
                 summary=summary,
                 tally=tally,
-                read_ahead=None if rules.as_release_0_12 else partial(ahead.entries_of, position),
+                read_ahead=None if rules.as_release_0_12 else read_ahead,
                 observer=observer,
             )
             warned = len(summary.warnings)
-            reading.read(iter(batches.__next__, []))
+            reading.read(own_batches)
             if tally is not None and reading.compared.booked:
                 overlaps.overrule(tally, reading.compared.booked, reading.compared.new)
             if is_added:
@@ -244,28 +246,6 @@ class StatementBook:
             reading.read(iter(batches.__next__, []))
             lines += reading.writer.lines
         summary.notes.append(f"{lines} lines booked from {file}, which this file shows to be no repeats")
-
-
-class _ReadAhead:
-    """A second reader of a file, which parses only as far as it is asked to."""
-
-    def __init__(
-        self, connection: Connection, read: Callable[[], Iterator[tuple[Statement, Entry | None]]]
-    ) -> None:
-        self._connection = connection
-        self._read = read
-        self._batches: Iterator[list[Entry]] | None = None
-        self._position = 0
-
-    def entries_of(self, position: int) -> Iterator[Entry]:
-        """Yield the booked entries of a statement that comes after those asked for so far."""
-        self._batches = self._batches or in_batches(self._read())
-        while self._position <= position:
-            for batch in iter(self._batches.__next__, []):
-                reading_store.keep_alive(self._connection)
-                if self._position == position:
-                    yield from batch
-            self._position += 1
 
 
 @dataclass(slots=True)

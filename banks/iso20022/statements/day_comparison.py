@@ -1,7 +1,7 @@
 """Compares a statement's days with the journal, by the rules of `whole_days.py` and `pairing.py`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, timedelta
 from functools import cached_property
@@ -9,9 +9,9 @@ from functools import cached_property
 from sqlalchemy import Connection
 
 from banks.iso20022.formats.amounts import decimal_text
-from banks.iso20022.formats.entries import Entry
+from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.messages import Unreadable
-from banks.iso20022.formats.references import MAX_REFERENCE
+from banks.iso20022.formats.references import MAX_REFERENCE, text_of
 from banks.iso20022.payments.store import Row
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.decisions import Known, Rules, explain
@@ -240,32 +240,52 @@ class DayComparison:
         return contested
 
     def _pair_by_traits(self, contested: dict[tuple[date, int], list[int]], compared: ComparedDays) -> None:
-        wanted = {index for indexes in contested.values() for index in indexes}
-        exported = {
-            index: self._traits_of_exported(entry)
-            for index, entry in enumerate(self.read_ahead())
-            if index in wanted
-        }
         days = {day for day, _ in contested}
         amounts = {entry.name: entry for day in days for entry in compared.booked[day]}
+        booked = self._load_traits(amounts, contested.keys())
+        # Most are as they were booked, and need not be classified to see that.
+        unchanged = {
+            (day_and_amount, traits.bank_id, traits.payer, traits.text): name
+            for day_and_amount, of_amount in booked.items()
+            for name, traits in of_amount.items()
+            if traits.bank_id and traits.text
+        }
+        exported: dict[tuple[date, int], dict[int, Traits]] = defaultdict(dict)
+        for index, entry in enumerate(self.read_ahead()):
+            day_and_amount = (entry.booked_on, entry.signed_minor)
+            if day_and_amount not in contested:
+                continue
+            if name := unchanged.pop((day_and_amount, *_as_written(entry)), None):
+                compared.repeats[index] = amounts[name]
+                del booked[day_and_amount][name]
+            else:
+                exported[day_and_amount][index] = self._traits_of_exported(entry)
+        for (day, amount_minor), indexes in contested.items():
+            reading_store.keep_alive(self.connection)
+            unpaired = exported[day, amount_minor]
+            pairs = pair_entries(unpaired, booked[day, amount_minor])
+            if pairs is None:
+                booked_count = len(indexes) - len(unpaired) + len(booked[day, amount_minor])
+                raise self._ambiguity(day, amount_minor, len(indexes), booked_count)
+            compared.repeats |= {index: amounts[name] for index, name in pairs.items()}
+            compared.new.update(unpaired.keys() - pairs.keys())
+
+    def _load_traits(
+        self, amounts: Mapping[str, BookedAmount], wanted: Collection[tuple[date, int]]
+    ) -> dict[tuple[date, int], dict[str, Traits]]:
+        """Return the traits of those booked entries that have a wanted day and amount, by these and by id."""
         booked: dict[tuple[date, int], dict[str, Traits]] = defaultdict(dict)
         for entry in reading_store.find_booked_entries(
             self.connection,
             self.surveyed.statement.account,
             {entry.statement_id for entry in amounts.values()},
-            days=days,
+            days={day for day, _ in wanted},
             references=None,
         ):
             reading_store.keep_alive(self.connection)
-            if (entry.booked_on, entry.signed_minor) in contested and entry.name in amounts:
+            if (entry.booked_on, entry.signed_minor) in wanted and entry.name in amounts:
                 booked[entry.booked_on, entry.signed_minor][entry.name] = self._traits_of_booked(entry)
-        for (day, amount_minor), indexes in contested.items():
-            reading_store.keep_alive(self.connection)
-            pairs = pair_entries({index: exported[index] for index in indexes}, booked[day, amount_minor])
-            if pairs is None:
-                raise self._ambiguity(day, amount_minor, len(indexes), len(booked[day, amount_minor]))
-            compared.repeats |= {index: amounts[name] for index, name in pairs.items()}
-            compared.new.update(index for index in indexes if index not in pairs)
+        return booked
 
     def _traits_of_exported(self, entry: Entry) -> Traits:
         first, *others = explain(entry, self.surveyed.number, Known(), self.rules)
@@ -311,3 +331,10 @@ class DayComparison:
             "export that day in the format and detail in which it was first read, or only the rest of it;"
             " the other days can be exported alone",
         )
+
+
+def _as_written(entry: Entry) -> tuple[str, str, str]:
+    """Return an entry's bank id, payer and text in the form of `Traits`."""
+    first = entry.details[0] if entry.details else Detail()
+    bank_id = entry.servicer_reference or entry.transaction_id or entry.reference
+    return bank_id, comparable(first.debtor.account), comparable(text_of(first.text))
