@@ -30,6 +30,7 @@ from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.booking import StatementBook
 from banks.iso20022.statements.decisions import Rules
+from banks.iso20022.statements.earlier_formats import EarlierFormats
 from banks.iso20022.statements.file_booking import book_file, parse_file
 from banks.iso20022.statements.operator_decisions import OperatorDecisions
 from banks.iso20022.statements.refusals import as_unreadable, is_own_failure, sqlstate_of, storable
@@ -92,6 +93,7 @@ class FileReader:
         # The folder whose files are booked as they are.
         self._inbox = self._folders.incoming if keyring is None else self._folders.done / VERIFIED
         self._book = StatementBook(profile, vault)
+        self._formats = EarlierFormats(profile)
         self._decisions = OperatorDecisions(profile.folders.kept)
         # The original position of each file that waits to be read again after a restore.
         self._recalled: dict[str, int] = {}
@@ -353,7 +355,7 @@ class FileReader:
         )
 
     def _read(self, path: Path, name: str, sha256: str, rules: Rules) -> None:
-        parsed = parse_file(path, self._profile, name=name, sha256=sha256, rules=rules)
+        parsed = parse_file(path, self._formats.profile_of(path, name), name=name, sha256=sha256, rules=rules)
         self.catch_up()
         with self._engine.begin() as connection:
             outcome = book_file(connection, self._book, parsed)

@@ -37,6 +37,12 @@ def read_order(folders: Folders) -> dict[str, int]:
     return {os.fsdecode(name): position for position, name in reversed([*enumerate(names)])}
 
 
+def list_read_files(folders: Folders) -> _Files:
+    """Return the files in `done`, and those that a restore has taken out of it."""
+    waiting = _list(folders.incoming) | _list(folders.done / VERIFIED)
+    return {file: waiting[file] for file in waiting.keys() & read_order(folders)} | _list(folders.done)
+
+
 class EarlierFiles:
     """For each release, the sizes by name of the files that had been read when newer rules took effect."""
 
@@ -79,11 +85,9 @@ class EarlierFiles:
         self._sizes[release] = sizes
 
     def _read_so_far(self, path: Path, name: str) -> _Files:
-        """Return the files in `done`, and those that a restore has taken out of it, as it may have `path`."""
-        folders = self._folders
-        read = read_order(folders)
-        waiting = _list(folders.incoming) | _list(folders.done / VERIFIED) | {name: path.stat()}
-        return {file: waiting[file] for file in waiting.keys() & read} | _list(folders.done)
+        """Return the files that have been read, of which `path` may be one."""
+        current = {name: path.stat()} if name in read_order(self._folders) else {}
+        return current | list_read_files(self._folders)
 
     def _read_before_0_6(self, connection: Connection, path: Path, name: str) -> _Files:
         """Release 0.6.0 wrote no list, so compare with the time at which its upgrade became final."""

@@ -12,7 +12,7 @@ import pytest
 from accounting.actions.disclosure import ReplyKey
 from banks.iso20022.statements import read_ahead
 from banks.iso20022.statements.feed import STATEMENT_CLOSED
-from tests.integration.banks.iso20022.exported_ranges import breaks, events, start_again
+from tests.integration.banks.iso20022.exported_ranges import breaks, events
 from tests.workflow_support.by_hand import BankByHand
 from tests.workflow_support.iso_connector import publish
 from tests.workflow_support.statement_files import OTHER_BUYER
@@ -247,16 +247,13 @@ def test_morning_report_with_new_ids_books_nothing_after_the_whole_day(bank):
     check_complete(bank, true_bank)
 
 
-@pytest.mark.matrix(keep=3)
-@pytest.mark.parametrize("seed", range(30))
-def test_compared_days_give_the_same_events_after_a_restore(bank, seed):
+@pytest.mark.matrix(keep=4)
+@pytest.mark.parametrize("seed", range(20))
+def test_exports_in_changing_formats_give_the_same_events_after_a_restore(bank, seed):
     random = Random(seed)  # noqa: S311 - repeatable test data
     true_bank = TrueBank.at_random(random)
-    start_again(bank, "camt.053")
     deliver(
-        bank,
-        *(export for export in random_exports(true_bank, random) if export.form == "camt.053"),
-        true_bank.export_days(MONDAY, FRIDAY, ids=NEW_IDS),
+        bank, *random_exports(true_bank, random), true_bank.export_days(MONDAY, FRIDAY, **any_style(random))
     )
     before = events(bank)
     bank.forget_everything()
