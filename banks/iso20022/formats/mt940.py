@@ -104,7 +104,8 @@ class _Field:
 class _Entry(Entry):
     earlier: Entry | None = None
     unstructured: Entry | None = None
-    ibans: tuple[str, ...] = field(default=(), repr=False)
+    # The parts that the bank writes. Finding IBANs in them is slow, and few entries need it.
+    bank_texts: tuple[str, ...] = field(default=(), repr=False)
     purpose: tuple[str, ...] = field(default=(), repr=False)
 
     @property
@@ -121,7 +122,9 @@ class _Entry(Entry):
 
     @property
     def other_ibans(self) -> tuple[str, ...]:
-        return self.ibans
+        found = {iban for text in self.bank_texts for iban in find_ibans(text)}
+        # Banks copy the payer's end-to-end id into :61:.
+        return tuple(sorted(iban for iban in found if iban not in self.details[0].end_to_end_id))
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +205,10 @@ def _lines(path: Path, encoding: str | None, *, as_release_0_12: bool) -> Iterat
         # Latin-1 keeps each byte as it is, until its line is decoded.
         chunks = (chunk.decode("latin-1") for chunk in iter(partial(file.read, CHUNK_BYTES), b""))
         for number, line in _split(chunks):
-            if line:
+            if line.isascii():
+                text = _bare(line)
+                yield _Line(number, text, text)
+            else:
                 yield _decoded(number, line.encode("latin-1"), encoding)
 
 
@@ -419,11 +425,11 @@ def _read_entry(swift_field: _Field, separated: str, currency: str, encoding: st
         )
         details = (replace(detail, information=information.strip()),)
         entry = replace(entry, earlier=earlier, own_code=earlier.own_code, details=details)
-    return replace(entry, ibans=_shown_ibans(swift_field, narrative, entry.details[0]))
+    return replace(entry, bank_texts=_bank_texts(swift_field, narrative))
 
 
-def _shown_ibans(swift_field: _Field, narrative: str, detail: Detail) -> tuple[str, ...]:
-    """Return the IBANs in the parts of an entry that the bank writes, so that no payer can choose them."""
+def _bank_texts(swift_field: _Field, narrative: str) -> tuple[str, ...]:
+    """Return the parts of an entry that the bank writes, so that no payer can choose their IBANs."""
     movement = _MOVEMENT.match(swift_field.text.strip())
     texts = [swift_field.text.strip()[movement.end() if movement else 0 :]]
     if re.match(r"\d{3}\?\d\d", narrative):
@@ -433,9 +439,7 @@ def _shown_ibans(swift_field: _Field, narrative: str, detail: Detail) -> tuple[s
         subfields = zip(parts[::2], parts[1::2], strict=True)
         if parts or "/REMI/" in narrative:
             texts += [before, *(value for name, value in subfields if name not in _PAYERS_SUBFIELDS)]
-    found = {iban for text in texts for iban in find_ibans(text)}
-    # Banks copy the payer's end-to-end id into :61:.
-    return tuple(sorted(iban for iban in found if iban not in detail.end_to_end_id))
+    return tuple(texts)
 
 
 def _movement(swift_field: _Field) -> tuple[str, str]:

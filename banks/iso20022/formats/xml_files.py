@@ -54,8 +54,8 @@ class Fields:
         """Return the first non-blank text at any of these paths; empty if there is none."""
         for path in paths:
             for value in self._values.get(path, ()):
-                if value and not value.isspace():
-                    return value.strip()
+                if stripped := value.strip():
+                    return stripped
         return ""
 
     def all(self, path: str) -> tuple[str, ...]:

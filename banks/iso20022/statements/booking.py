@@ -588,6 +588,9 @@ class _Reading:
         names: dict[int, str] = {}
         stored: dict[str, str] = {}
         pending = [*entries]
+        if not self.compared.new and len(self.compared.repeats) == len(self.surveyed.movements):
+            # It only repeats booked days, so no later entry needs an ordinal.
+            return names, stored
         while pending:
             for index in pending:
                 name = self._next_id(entries[index])
