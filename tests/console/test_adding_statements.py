@@ -67,3 +67,16 @@ def test_statement_is_booked_after_a_second_operator_compares_and_approves_it(of
     assert bank.amounts() == [12_000, 8_000, 1_000]
     ben.goto("/bank")
     inspect(ben, "statement-added")
+
+
+def test_operator_dismisses_a_refused_file(office, bank, open_tab):
+    bank.receive("Auszug.pdf", b"%PDF-1.7")
+    ada = log_in(open_tab(office.url), office.ada)
+    ada.goto("/bank/file?id=Auszug.pdf")
+    inspect(ada, "refused-file")
+    ada.get_by_role("link", name="Dismiss it").click()
+    ada.get_by_label("Reason").fill("Not a statement")
+    ada.get_by_role("button", name="Review").click()
+    ada.get_by_role("button", name="Dismiss a refused bank file").click()
+    ada.goto("/bank/file?id=Auszug.pdf")
+    expect(ada.get_by_text("Dismissed", exact=True)).to_be_visible()
