@@ -14,7 +14,7 @@ from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_fil
 from banks.iso20022.payments.lapsing import WAITING_BUSINESS_DAYS, first_day_to_cancel
 from banks.iso20022.statements.coverage import find_missing_statement
 from banks.iso20022.statements.decision_store import find_waiting_assignments
-from workers.shops.bank_files.awaited_statements import find_awaited_statements
+from workers.shops.bank_files.awaited_store import find_awaited_statements
 from workers.shops.bank_files.debit_store import find_debits_of_account
 
 

@@ -6,7 +6,7 @@ from sqlalchemy import Connection
 
 from banks.iso20022.payments.fitting_debits import find_fitting_debit
 from banks.iso20022.payments.take_store import TakenFile, find_taken_file
-from workers.shops.bank_files.awaited_statements import find_awaited_statements
+from workers.shops.bank_files.awaited_store import find_awaited_statements
 from workers.shops.bank_files.debit_store import find_debits_of_account
 
 
