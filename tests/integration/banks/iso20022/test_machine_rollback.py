@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from tests.integration.banks.iso20022.test_taking import back_up, restore
+from tests.integration.banks.iso20022.journal_backups import back_up, restore
 from tests.workflow_support.backup_script import Script
 from tests.workflow_support.takes import ask, downloads, payments_in, resolve, switch, take
 

@@ -25,6 +25,7 @@ from infra import failpoints
 from infra.postgres.roles import GRANTS, grant_roles, role_name
 from infra.settings import Settings
 from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, running
+from tests.integration.banks.iso20022.journal_backups import back_up, restore
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import die, shown
@@ -50,7 +51,6 @@ UPLOAD_PLACES = [
     f"payments: {place}"
     for place in ("decided", "kept", "noted", "started", "prepared", "uploaded", "released", "submitted")
 ]
-RESTORED_TABLES = ("payment_files", "transfers", "file_requests", "file_answers")
 
 
 @pytest.fixture
@@ -70,21 +70,6 @@ def take_what_waits(harness, connector, operator="ben"):
 def objections(connector, file):
     with connector.engine.connect() as connection:
         return find_taken_file(connection, file).objections
-
-
-def back_up(connector):
-    query = "SELECT coalesce(json_agg(t), '[]') FROM connector.{} AS t"
-    return {table: connector.query(query.format(table))[0] for table in RESTORED_TABLES}
-
-
-def restore(connector, backup):
-    connector.forget_everything()
-    with connector.engine.begin() as connection:
-        for table, rows in backup.items():
-            statement = f"""INSERT INTO connector.{table} OVERRIDING SYSTEM VALUE
-                            SELECT * FROM json_populate_recordset(NULL::connector.{table}, :rows)"""
-            connection.execute(text(statement), {"rows": json.dumps(rows)})
-    connector.restart()
 
 
 def lose_data(connector):
