@@ -13,7 +13,8 @@ from tests.workflow_support.system_cards import Provider
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_replayed_dispute_notice_freezes_its_hold_again_but_overrides_no_newer_notice(system, postgres):
-    site = Site(system, postgres, "--period-starts", "delivery", "--delivery-days", "90")
+    terms = ("--period-starts", "delivery", "--delivery-days", "90", "--release-undelivered")
+    site = Site(system, postgres, *terms)
     shop = site.shop
     provider = Provider(system, site.shop)
     disputed = provider.order_data(splits={"a": 6_000, "b": 4_000})

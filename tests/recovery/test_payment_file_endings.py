@@ -121,6 +121,10 @@ def test_operators_decision_on_a_payment_file_survives_a_restore(site, go_wrong,
     site.start()
     site.await_findings()
     replay(site.system, site.moment)
+    # A replayed withdrawal is a finding until its account has been compared with the lost payment's.
+    replayed = "SELECT FROM withdrawals JOIN transfers USING (payout_id) WHERE withdrawal_id = %s"
+    site.wait(lambda: sql(site.system, replayed, withdrawal), f"{withdrawal} has its transfer")
+    site.await_findings()
     # The operators' action is lost, so payouts do not resume by themselves.
     site.system.holdfast("recover", "resume", *BY_TWO)
     # The timer of the next status check is lost too, and the overdue scan asks after an hour.

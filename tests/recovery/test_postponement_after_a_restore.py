@@ -10,12 +10,14 @@ from tests.workflow_support.outsider import dispute_of, order_data
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import sql
 
+# Only with a release at the deadline can a lost postponement pay a seller early.
+TERMS = ("--period-starts", "delivery", "--release-undelivered", "--postpone-days", "730")
+
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_lost_postponement_is_replayed_and_the_buyer_can_still_dispute(system, postgres):
-    terms = ("--period-starts", "delivery", "--delivery-days", "60", "--postpone-days", "730")
-    site = Site(system, postgres, *terms)
+    site = Site(system, postgres, *TERMS, "--delivery-days", "60")
     shop = site.shop
     pre_order = order_data(splits={"s-1": 50_000})
     ordinary = order_data(splits={"s-2": 100})
@@ -52,9 +54,7 @@ def test_lost_postponement_is_replayed_and_the_buyer_can_still_dispute(system, p
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_operators_can_end_a_postponement_that_overtook_a_lost_payout(system, postgres):
-    site = Site(
-        system, postgres, "--period-starts", "delivery", "--delivery-days", "1", "--postpone-days", "730"
-    )
+    site = Site(system, postgres, *TERMS, "--delivery-days", "1")
     shop = site.shop
     site.enrol("s-1")
     postgres.back_up()
