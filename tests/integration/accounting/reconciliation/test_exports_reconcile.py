@@ -106,11 +106,16 @@ def test_reconciliation_reports_days_missing_between_opening_balance_and_first_s
     assert "previous closing balance: export 2020-12-07 to 2020-12-11" in account.reconcile(18).out
 
 
-def test_each_statement_gives_one_day_record_that_is_never_rewritten(account):
+def test_filled_gap_adds_a_record_for_the_later_day_and_rewrites_none(account):
     account.add((7, 11), (21, 23))
     assert account.records() == [("2020-12-11", "ok"), ("2020-12-23", "unexplained")]
     account.add((7, 23))
-    assert account.records() == [("2020-12-11", "ok"), ("2020-12-20", "ok"), ("2020-12-23", "unexplained")]
+    assert account.records() == [
+        ("2020-12-11", "ok"),
+        ("2020-12-20", "ok"),
+        ("2020-12-23", "unexplained"),
+        ("2020-12-23", "ok"),
+    ]
     assert account.reconcile(23).exit_code == 0
 
 
