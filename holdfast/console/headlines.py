@@ -4,37 +4,32 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from banks.iso20022.payments.file_store import WAITS_IN_OUT
-from holdfast.console.formats import capitalized, moment, money
+from holdfast.console.formats import capitalized, grouped, moment, money
 from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 from ledger.states import HoldState, RefundState
 from ledger.waiting import OrderState, Why
 from workers.query.records.order_details import OrderDetails
 from workers.query.records.status import OrderStatus, ShownOrder, WithdrawalStatus
+from workers.query.trace.places import explain_place
 from workers.query.trace.reasons import explain
 from workers.query.trace.timeline import History, Row, explain_delay
 
-# Where a withdrawal's money is, by its state.
+# Where a withdrawal's money is, by its state, unless it has an open transfer.
 _WITHDRAWN: Final[Mapping[str, str]] = {
     "checking": "is still in the balance of {seller} while the request is checked",
-    "pending": "is reserved for {seller}",
-    "accepted": "is reserved for {seller} and about to go to the bank",
-    "unknown": "was sent to the bank for {seller}",
-    "submitted": "was accepted by the bank for {seller}",
+    **dict.fromkeys(("pending", "accepted", "unknown", "submitted"), "is reserved for {seller}"),
     "settled": "was paid to {seller}",
     "rejected": "stays in the balance of {seller}: the withdrawal was rejected",
     "failed": "is back in the balance of {seller}: the transfer failed",
-    "returned": "was paid to {seller}, but the receiving bank returned the transfer",
+    "returned": "was sent for {seller}, but the receiving bank returned the transfer",
 }
-# By the state of a shop's payout, or of its transfer.
+# By the state of a shop's payout, or by the final state of its transfer.
 _PAID_OUT: Final[Mapping[str, str]] = {
     "proposed": "awaits a second operator",
     "lapsed": "was not made: its proposal was rejected or has expired",
     "rejected": "was rejected",
-    **dict.fromkeys(("approved", "ready", "sending"), "is about to go to the bank"),
-    "unknown": "was sent to the bank, which has not answered yet",
-    "submitted": "was accepted by the bank",
+    "approved": "is approved",
     "settled": "was paid",
     "failed": "failed",
     "returned": "was returned by the receiving bank",
@@ -75,17 +70,18 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
         for payout in history.states.get("shop_payouts", ()):
             reason = next((transfer["reason"] for transfer in history.states["transfers"]), None)
             amount = money(payout["amount_minor"], payout["currency"])
-            where = _with_connector(history) or _PAID_OUT[state or ""]
-            return f"The payout of {amount} to the shop {where}{_because(reason)}."
+            for whereabouts in history.payout_whereabouts:
+                return f"The payout of {amount} to the shop {explain_place(whereabouts)}."
+            return f"The payout of {amount} to the shop {_PAID_OUT[state or '']}{_because(reason)}."
         return "No money was booked: the message was rejected."
-    if isinstance(status, OrderStatus):
-        is_unpaid = state in {ShownOrder.UNPAID, ShownOrder.CHARGED_BACK}
-        where = _where_order(status, history, details, is_unpaid=is_unpaid)
-    else:
-        where = _where_withdrawal(status, history)
+    if isinstance(status, WithdrawalStatus):
+        return f"{_where_withdrawal(status, history)}."
+    is_unpaid = state in {ShownOrder.UNPAID, ShownOrder.CHARGED_BACK}
+    where = _where_order(status, history, details, is_unpaid=is_unpaid)
     frozen = history.explain_frozen()
     sentences = [capitalized(frozen)] if frozen else []
     sentences.append(f"{where}{_waits(status, history, state)}")
+    sentences += map(grouped, history.explain_refunds())
     sentences += _describe_clawbacks(history)
     sentences += map(capitalized, history.explain_deliveries(moment))
     return f"{'. '.join(sentences)}."
@@ -208,18 +204,11 @@ def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, st
             )
 
 
-def _with_connector(history: History) -> str | None:
-    """Return where a transfer is that the ISO 20022 connector has accepted, which the bank may not have."""
-    if not any(row["is_sent_by_file"] and row["state"] == "submitted" for row in history.states["transfers"]):
-        return None
-    if any(file["reason"] == WAITS_IN_OUT for file in history.states["bank_files"]):
-        return "is in a payment file that the bank's client has not collected"
-    return "was accepted by the bank connector"
-
-
 def _where_withdrawal(status: WithdrawalStatus, history: History) -> str:
+    amount = money(status.amount_minor, status.currency)
+    for whereabouts in history.payout_whereabouts:
+        deferred = f". It also waits because {history.deferred}" if history.deferred else ""
+        return f"{amount} for {status.seller_id} {explain_place(whereabouts)}{deferred}"
     where = _WITHDRAWN[status.state].format(seller=status.seller_id)
-    if with_connector := _with_connector(history):
-        where = f"for {status.seller_id} {with_connector}"
     reason = status.why if status.state == "rejected" else status.bank_reason
-    return f"{money(status.amount_minor, status.currency)} {where}{_because(reason)}"
+    return f"{amount} {where}{_because(reason)}{_waits(status, history, status.shown)}"

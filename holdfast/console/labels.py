@@ -3,11 +3,12 @@
 from collections.abc import Mapping
 from typing import Final
 
+# A row's badge has the transfer's place instead, since these states do not say whether the money has left.
 _TRANSFER: Final = {
-    "ready": "queued for the bank",
+    "ready": "being prepared",
     "sending": "being sent",
     "unknown": "sent, no answer yet",
-    "submitted": "at the bank",
+    "submitted": "under way",
     "settled": "paid",
 }
 # By the kind of record, because one stored name means different things: a `settled` refund is refunded.
@@ -18,6 +19,19 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "frozen_for_refund": "frozen for a card refund",
     },
     "hold": {"refunded": "no longer held"},
+    "place": {
+        "queued": "queued for the bank",
+        "awaits_take": "waits to be taken",
+        "stopped": "stopped, not sent",
+        "cancelling": "being cancelled, not sent",
+        "failing": "failed",
+        "uncollected": "file not collected",
+        "taken": "taken by an operator",
+        "maybe_at_bank": "may be at the bank",
+        "held_at_bank": "held at the bank",
+        "at_bank": "at the bank",
+        "other_account": "debit names another account",
+    },
     "transfer": _TRANSFER,
     "payout": _TRANSFER,
     "withdrawal": _TRANSFER | {"checking": "being checked", "accepted": _TRANSFER["ready"]},
@@ -130,9 +144,10 @@ TONES: Final[Mapping[str, str]] = {
         "good": "ok released settled done read answered replayed resolved booked active enrolled verified",
         "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
         " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked erased"
-        " declined",
+        " declined other_account failing maybe_at_bank",
         "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
-        " seller_frozen in_debt closing with_provider partly_refunded unverified frozen_for_refund",
+        " seller_frozen in_debt closing with_provider partly_refunded unverified frozen_for_refund"
+        " stopped cancelling held_at_bank",
     }.items()
     for state in states.split()
 }

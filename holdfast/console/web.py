@@ -33,6 +33,7 @@ from workers.payout.withdrawals.facts import describe_account
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, summarize
 from workers.query.listing.paging import BadCursor, plan_for_pages
 from workers.query.operators.logins import SessionLogin
+from workers.query.trace.places import explain_place
 from workers.query.trace.reasons import explain
 
 log = structlog.get_logger(__name__)
@@ -63,6 +64,7 @@ _FILTERS: Final = (
     formats.tone,
     formats.grouped,
     explain,
+    explain_place,
     describe_account,
     summarize,
 )

@@ -32,6 +32,7 @@ from schemas.fields import parse_rfc3339
 from schemas.reasons import Reason
 from workers.payout.destinations.decisions import CLOSED_ACCOUNT_CODES
 from workers.payout.destinations.store import list_destination_statuses
+from workers.payout.gate.decisions import TransferStage
 from workers.payout.links.store import LiveLink
 from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
 from workers.payout.passwords.reset_request_store import find_latest
@@ -366,6 +367,9 @@ def describe_payouts(visit: Visit, rows: Sequence[RowMapping]) -> list[Document]
 
 def _describe_payout(row: RowMapping, status: WithdrawalStatus) -> Document:
     state = PAYOUT_STATES[status.state]
+    # The connector accepts a transfer long before its file leaves, and a stop may keep it there.
+    if state == "sent" and status.stage not in {TransferStage.BANK, None}:
+        state = "processing"
     if state != "rejected" and status.why in {Reason.COOLING_OFF, Reason.NOT_VERIFIED}:
         state = status.why
     return {

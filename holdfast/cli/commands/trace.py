@@ -1,6 +1,6 @@
 """`holdfast trace`: the full history of an order, a payout, a statement entry or a bank transfer."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Annotated, Any, Final
 
@@ -21,9 +21,11 @@ from ledger.waiting import Why
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY
 from workers.query.records.order_details import OrderDetails, read_order_details
 from workers.query.records.status import Delay, OrderStatus, WithdrawalStatus
-from workers.query.trace.bank_trail import BankTrail, trace_entry, trace_transfer
+from workers.query.records.whereabouts import Whereabouts
+from workers.query.trace.bank_trail import BankTrail, locate_instruction, trace_entry, trace_transfer
 from workers.query.trace.notices import CardPayment, find_card_payments, trace_early_notices
 from workers.query.trace.order_history import trace_order
+from workers.query.trace.places import explain_place
 from workers.query.trace.timeline import History, explain_delay
 from workers.query.trace.withdrawal_history import trace_shop_payout, trace_withdrawal
 from workers.shops.store import is_shop
@@ -148,9 +150,15 @@ def _print_status(subject: str, history: History) -> None:
         reasons = (history.explain_wait(status.why), next_steps.get(status.why or ""))
         if delay := _delay(history):
             reasons = (explain_delay(delay), "see `holdfast releases status`")
+        if status.why == "bank" and history.payout_whereabouts:
+            reasons = (None, None)
         cause = history.deferred or ": ".join(filter(None, reasons))
         waits = "it also waits" if frozen else "it waits"
         print_line(f"{subject} is {status.state}" + (f"; {waits}: {cause}" if cause else ""))
+    for whereabouts in history.payout_whereabouts:
+        print_line(f"its transfer {explain_place(whereabouts)}")
+    for refund in history.explain_refunds():
+        print_line(refund)
     for delivery in history.explain_deliveries(moment):
         print_line(delivery)
     if isinstance(status, WithdrawalStatus) and status.warnings is not None:
@@ -242,6 +250,7 @@ def _trace_from_the_bank(bank_line: tuple[str, str] | None, transfer: str, *, as
     """Trace a statement entry or a transfer through the bank files to its order or withdrawal."""
     with Environment(Resource.DATABASE).reading() as connection:
         found = trace_entry(connection, *bank_line) if bank_line else trace_transfer(connection, transfer)
+        whereabouts = locate_instruction(connection, found) if found else ()
     if found is None and bank_line:
         raise CommandFailed(f"bank {bank_line[0]} has reported no entry {bank_line[1]}")
     if found is None:
@@ -249,15 +258,17 @@ def _trace_from_the_bank(bank_line: tuple[str, str] | None, transfer: str, *, as
     if as_json:
         print_json(asdict(found))
     else:
-        _print_trail(found)
+        _print_trail(found, whereabouts)
 
 
-def _print_trail(found: BankTrail) -> None:
+def _print_trail(found: BankTrail, whereabouts: Sequence[Whereabouts]) -> None:
     instruction = found.instruction
     if instruction is not None:
         kind = instruction["what"].replace("_", " ")
         amount = money(instruction["amount"], instruction["currency"])
         print_line(f"{kind} {instruction['end_to_end_id']} of {amount} is {instruction['state']}")
+    for part in whereabouts:
+        print_line(f"{money(part.amount_minor, part.currency)} {explain_place(part)}")
     print_table(
         ("", "bank", "entry", "account", "statement", "booked (UTC)", "amount#", "status"),
         [

@@ -18,6 +18,7 @@ from workers.query.records.disputes import DISPUTE_STATES, DISPUTES, Dispute
 from workers.query.records.orders import ORDER_STATES, ORDERS
 from workers.query.records.refunds import REFUND_STATES, REFUNDS, Refund
 from workers.query.records.status import OrderStatus, ShownWithdrawal, WithdrawalStatus
+from workers.query.records.whereabouts import find_whereabouts
 from workers.query.records.withdrawals import WITHDRAWALS
 from workers.query.sellers.seller_list import SELLER_STATES, ListedSeller, read_seller_page, read_sellers
 from workers.shops.store import find_shop_ids
@@ -180,8 +181,16 @@ def _show(listed: _List[Any], visit: Visit) -> Response:
     with visit.reading() as connection:
         found = listed.page(connection, only, visit.query.get("after"), PAGE_SIZE)
         shops = find_shop_ids(connection)
-    rows = replace(found, items=[listed.row(record) | {"record": record} for record in found.items])
-    return visit.render("list", listed=listed, records=rows, shops=shops, share_states=HoldState)
+        rows = [listed.row(record) | {"record": record} for record in found.items]
+        whereabouts = find_whereabouts(connection, [row.get("end_to_end_id") for row in rows])
+    return visit.render(
+        "list",
+        listed=listed,
+        records=replace(found, items=rows),
+        whereabouts=whereabouts,
+        shops=shops,
+        share_states=HoldState,
+    )
 
 
 def _download(listed: _List[Any], visit: Visit) -> Response:

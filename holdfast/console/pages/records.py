@@ -16,7 +16,7 @@ from workers.query.records.kept import find_kept
 from workers.query.records.order_details import OrderDetails, read_order_details
 from workers.query.records.refunds import REFUNDS
 from workers.query.records.status import OrderStatus, WithdrawalStatus
-from workers.query.trace.bank_trail import trace_entry, trace_transfer
+from workers.query.trace.bank_trail import locate_instruction, trace_entry, trace_transfer
 from workers.query.trace.order_history import trace_order
 from workers.query.trace.timeline import History, TimelineEntry
 from workers.query.trace.withdrawal_history import trace_shop_payout, trace_withdrawal
@@ -111,20 +111,34 @@ def show_entry(visit: Visit) -> Response:
     with visit.reading() as connection:
         trail = trace_entry(connection, bank, entry)
         is_unmatched = bool(sum_suspense(connection, SuspenseFilter(bank_id=bank, statement_line=entry)))
+        whereabouts = locate_instruction(connection, trail) if trail else ()
     if trail is None:
         raise PageError.not_found(f"entry {entry} of bank {bank}")
     return visit.render(
-        "trail", what="Statement entry", id=entry, bank=bank, trail=trail, unmatched=is_unmatched
+        "trail",
+        what="Statement entry",
+        id=entry,
+        bank=bank,
+        trail=trail,
+        unmatched=is_unmatched,
+        whereabouts=whereabouts,
     )
 
 
 def show_transfer(visit: Visit) -> Response:
     with visit.reading() as connection:
         trail = trace_transfer(connection, visit.need("id"))
+        whereabouts = locate_instruction(connection, trail) if trail else ()
     if trail is None:
         raise PageError.not_found(f"transfer {visit.need('id')}")
     return visit.render(
-        "trail", what="Transfer", id=visit.need("id"), bank=None, trail=trail, unmatched=False
+        "trail",
+        what="Transfer",
+        id=visit.need("id"),
+        bank=None,
+        trail=trail,
+        unmatched=False,
+        whereabouts=whereabouts,
     )
 
 

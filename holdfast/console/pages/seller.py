@@ -25,6 +25,7 @@ from workers.query.listing.lists import ListFilter
 from workers.query.listing.paging import PAGE_SIZE, Page
 from workers.query.operators.activity import find_actions
 from workers.query.records.status import find_withdrawal_statuses
+from workers.query.records.whereabouts import find_whereabouts
 from workers.query.records.withdrawals import WITHDRAWALS
 from workers.query.sellers.held_sales import sum_held_sales
 from workers.query.sellers.seller_figures import read_seller_figures
@@ -64,6 +65,7 @@ def show_seller(visit: Visit) -> Response:
             for balance in balances
             if balance.held
         }
+        transfer_ids = [withdrawal.end_to_end_id for withdrawal in (*latest.items, *withdrawals.items)]
         return visit.render(
             "seller",
             shop=shop,
@@ -79,6 +81,7 @@ def show_seller(visit: Visit) -> Response:
             blocked_by=status.blocked_by,
             latest=latest.items,
             waits=WAITS,
+            whereabouts=find_whereabouts(connection, transfer_ids),
             explain_hold=_explain_hold,
             holds=find_open_holds(connection, shop, seller, visit.query.get("holds"))
             if has_holds
@@ -156,8 +159,11 @@ def show_statement(visit: Visit) -> Response:
             (chosen.shop, movement.withdrawal_id) for movement, _ in statement.lines if movement.withdrawal_id
         }
         found = find_withdrawal_statuses(connection, withdrawals, for_operators=True)
-    states = {withdrawal.withdrawal_id: withdrawal.shown for withdrawal in found.values()}
-    return visit.render("statement", statement=statement, states=states, **asdict(chosen))
+        whereabouts = find_whereabouts(connection, [status.end_to_end_id for status in found.values()])
+    statuses = {withdrawal.withdrawal_id: withdrawal for withdrawal in found.values()}
+    return visit.render(
+        "statement", statement=statement, statuses=statuses, whereabouts=whereabouts, **asdict(chosen)
+    )
 
 
 def download_statement(visit: Visit) -> Response:

@@ -17,6 +17,7 @@ from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms as find_withdrawal_terms
 from workers.query.operators.activity import find_actions
 from workers.query.receipts.settlements import find_providers
+from workers.query.records.whereabouts import find_whereabouts
 from workers.query.shops.balances import (
     find_exposure,
     find_latest_payouts,
@@ -45,6 +46,7 @@ def show_shop(visit: Visit) -> Response:
         if terms is None:
             raise PageError.not_found(f"shop {shop}")
         balances = read_shop_balances(connection, shop)
+        payouts = find_latest_payouts(connection, shop, limit=_SHOWN)
         return visit.render(
             "shop",
             shop=shop,
@@ -62,7 +64,8 @@ def show_shop(visit: Visit) -> Response:
             owned=find_ownership(connection, shop),
             providers=find_providers(connection, shop),
             destinations=list_destinations(connection, shop, NO_SELLER),
-            payouts=find_latest_payouts(connection, shop, limit=_SHOWN),
+            payouts=payouts,
+            whereabouts=find_whereabouts(connection, [payout.end_to_end_id for payout in payouts]),
             actions=find_actions(connection, subject=shop, after=None).items[:_SHOWN],
         )
 

@@ -48,7 +48,7 @@ from ledger.waiting import (
 from workers.escrow.holds.release_conditions_store import is_backed_sql, period_start_sql
 from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
-from workers.payout.gate.decisions import GateReason, TransferStage
+from workers.payout.gate.decisions import UNSENT, GateReason, GateVerdict, TransferStage
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
 from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.reviews.decisions import ReviewWarning
@@ -263,6 +263,8 @@ class WithdrawalStatus:
     # Why it was rejected or has failed.
     reason: str | None
     bank_reason: str | None
+    # Where its transfer is, while that is open.
+    stage: TransferStage | None
 
     # The rest is read only for operators.
     shown: ShownWithdrawal | None = None
@@ -501,10 +503,10 @@ _REVIEW: Final = f"""LEFT JOIN LATERAL (
       AND {is_agreed_sql("'withdrawal ' || verdict", shop="w.shop_id", withdrawal="w.withdrawal_id")} {FENCE}
 ) AS r ON true"""
 # The subquery hides the array's length, so that PostgreSQL keeps the plan.
-_STOPS: Final = text(f"""
-    SELECT g.end_to_end_id, g.reason, g.stage, {AWAITS_REVIEW} AS awaits_review
+_GATES: Final = text(f"""
+    SELECT g.end_to_end_id, g.verdict, g.reason, g.stage, {AWAITS_REVIEW} AS awaits_review
     FROM unnest((SELECT CAST(:ids AS text[]))) AS given(end_to_end_id)
-    CROSS JOIN LATERAL {gate_sql("given")} AS g WHERE g.verdict = 'wait'
+    CROSS JOIN LATERAL {gate_sql("given")} AS g
 """)
 
 
@@ -536,8 +538,8 @@ def _read_withdrawals(
     found = connection.execute(text(query), values).all()
     # A separate query, because the gate is costly to plan and most withdrawals have ended.
     ids = [row.end_to_end_id for row in found if row.transfer in OPEN_STATES]
-    stops = connection.execute(_STOPS, {"ids": text_array(ids)}).all() if ids else ()
-    gate = {stop.end_to_end_id: stop for stop in stops}
+    answers = connection.execute(_GATES, {"ids": text_array(ids)}).all() if ids else ()
+    gate = {answer.end_to_end_id: answer for answer in answers}
     statuses = [
         _withdrawal_status(row, gate.get(row.end_to_end_id), for_operators=for_operators) for row in found
     ]
@@ -546,7 +548,7 @@ def _read_withdrawals(
     # Imported late: it loads the broker's client and the schemas, which a list of orders does not need.
     from workers.payout.withdrawals.reviews.store import read_warnings  # noqa: PLC0415
 
-    in_review = {stop.end_to_end_id for stop in stops if stop.awaits_review}
+    in_review = {answer.end_to_end_id for answer in answers if answer.awaits_review}
     waiting = [
         withdrawal.payout_id
         for withdrawal in statuses
@@ -564,7 +566,7 @@ def _read_withdrawals(
 def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: bool) -> WithdrawalStatus:
     is_ready = row.transfer == TransferState.READY
     stop = None
-    if gate and (is_ready or gate.stage in {TransferStage.CONNECTOR, TransferStage.FILE}):
+    if gate and gate.verdict == GateVerdict.WAIT and (is_ready or gate.stage in UNSENT):
         stop = gate.reason
     facts = WithdrawalFacts(
         WithdrawalState(row.state),
@@ -576,6 +578,7 @@ def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: b
     )
     state = judge_withdrawal(facts)
     values = row._asdict() | {"state": state, "why": why_withdrawal_waits(facts)}
+    values["stage"] = TransferStage(gate.stage) if gate else None
     del values["transfer"]
     if for_operators:
         ranked = {

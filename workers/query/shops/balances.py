@@ -63,6 +63,7 @@ class PlatformPayout:
     currency: str
     proposed_at: datetime
     state: str
+    end_to_end_id: str | None
 
 
 def find_latest_payouts(connection: Connection, shop_id: ShopId, *, limit: int) -> list[PlatformPayout]:
@@ -72,7 +73,9 @@ def find_latest_payouts(connection: Connection, shop_id: ShopId, *, limit: int) 
         "state"
     )
     query = (
-        select(c.reference, c.source, c.amount_minor, c.currency, c.proposed_at, state)
+        select(
+            c.reference, c.source, c.amount_minor, c.currency, c.proposed_at, state, transfers.c.end_to_end_id
+        )
         .outerjoin_from(shop_payouts, transfers, transfers.c.payout_id == c.payout_id)
         .where(c.shop_id == shop_id)
     )

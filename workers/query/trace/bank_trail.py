@@ -11,6 +11,7 @@ from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from banks.iso20022.payments.file_store import WAITS_IN_OUT
 from banks.iso20022.payments.upload_store import waits_in_out_sql
 from ledger.ids import refund_attempt_id
+from workers.query.records.whereabouts import Whereabouts, find_whereabouts
 from workers.query.trace.history import read_rows, values_of
 from workers.query.trace.timeline import Row
 
@@ -58,6 +59,14 @@ def trace_transfer(connection: Connection, end_to_end_id: str) -> BankTrail | No
     of = ("shop", "order", "withdrawal", "payout", "refund")
     about = [{name: instruction[name] for name in of if instruction[name]}] if instruction["shop"] else []
     return _trail(connection, about, instruction, _find_lines_of(connection, instruction))
+
+
+def locate_instruction(connection: Connection, trail: BankTrail) -> Sequence[Whereabouts]:
+    """Return where the money of a trail's instruction is; empty if it has none, or its state says it all."""
+    if trail.instruction is None:
+        return ()
+    end_to_end_id = trail.instruction["end_to_end_id"]
+    return find_whereabouts(connection, [end_to_end_id]).get(end_to_end_id, ())
 
 
 def _trail(connection: Connection, about: list[Row], instruction: Row | None, lines: list[Row]) -> BankTrail:

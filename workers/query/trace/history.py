@@ -17,6 +17,7 @@ from infra.postgres.arrays import uuid_array
 from ledger.ids import ShopId, derive_id
 from ledger.postings import PostingKind
 from workers.query.records.status import OrderStatus, WithdrawalStatus
+from workers.query.records.whereabouts import find_whereabouts
 from workers.query.trace.timeline import History, Row
 
 # How long after the last recorded change to search for published messages.
@@ -80,6 +81,7 @@ def collect_history(
         if isinstance(value, datetime)
     ]
     event_ids = values_of(events, "event_id")
+    transfers = [*states.get("transfers", ()), *states.get("refunds", ())]
     return History(
         status=status,
         deferred=_describe_wait(
@@ -95,6 +97,7 @@ def collect_history(
         published=_find_published(connection, event_ids, row_ids, moments) if outbox else [],
         dead_letters=_find_dead_letters(connection, row_ids),
         actions=_find_actions(connection, f"{shop_id}/{subject_id}", is_order="payments" in states),
+        whereabouts=find_whereabouts(connection, values_of(transfers, "end_to_end_id")),
         archived_before=_find_archived_before(connection, states),
     )
 

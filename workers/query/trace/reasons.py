@@ -29,6 +29,7 @@ _ISO_20022: Final[Mapping[str, str]] = {
     "BE04": "the recipient's address is missing or wrong",
     "BE07": "the paying account's address is missing",
     "BE22": "the recipient's name cannot be written in the bank's characters",
+    "CANC": "it was cancelled",
     "CNOR": "the recipient's bank cannot be reached in this scheme",
     "CUST": "the customer asked to cancel it",
     "DNOR": "the paying bank is not a member of this scheme",

@@ -1,6 +1,6 @@
 """The history of one order or withdrawal: its timeline, and what it waits for."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -8,11 +8,14 @@ from uuid import UUID
 
 from accounting.actions.result import moment
 from accounting.amounts import money
+from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 from ledger.states import HoldState, RefundState, TransferState
 from ledger.waiting import Why
 from workers.query.records.freezes import Freeze, FreezeCause
 from workers.query.records.status import AwaitedDelivery, Delay, HoldStatus, OrderStatus, WithdrawalStatus
+from workers.query.records.whereabouts import Whereabouts
+from workers.query.trace.places import explain_place
 from workers.query.trace.reasons import explain
 
 Row = dict[str, Any]
@@ -121,12 +124,28 @@ class History:
     published: list[Row]
     dead_letters: list[Row]
     actions: list[Row]
+    # Where its payout or its refunds are, by end-to-end id.
+    whereabouts: Mapping[str, Sequence[Whereabouts]]
     # Set if retention has archived a period that this history reaches into.
     archived_before: datetime | None = None
 
     @property
     def is_empty(self) -> bool:
         return not any(self.states.values()) and not self.events
+
+    @property
+    def payout_whereabouts(self) -> Sequence[Whereabouts]:
+        """Where the transfer of a withdrawal or of a shop's payout is; empty if its state says it all."""
+        transfers = self.states.get("transfers", ())
+        return [found for row in transfers for found in self.whereabouts.get(row["end_to_end_id"], ())]
+
+    def explain_refunds(self) -> list[str]:
+        """Return where each of an order's refunds is, unless its state says it all."""
+        return [
+            f"{money(part.amount_minor, part.currency)} of refund {row['refund_id']} {explain_place(part)}"
+            for row in self.states.get("refunds", ())
+            for part in self.whereabouts.get(row["end_to_end_id"], ())
+        ]
 
     @property
     def is_card(self) -> bool:
@@ -305,6 +324,7 @@ class History:
                 "delivered_at" | "missed_deadline" | "period_started_at" | "release_at" | "rearmed_at",
             ):
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
+                amount_minor += self._deducted_since(row["seller_id"], row[column])
             case "claims", _:
                 amount_minor = _find_sellers_part(row, column) or row["amount_minor"] + row["fee_minor"]
             case "refunds", "ended_at" if row["state"] == RefundState.SETTLED:
@@ -316,6 +336,19 @@ class History:
             case "refunds", "ended_at" | "refused_at" | "doubted_at" | "bank_said_at":
                 amount_minor = row["open_minor"] or amount_minor
         return money(amount_minor, currency)
+
+    def _deducted_since(self, seller_id: str, since: datetime) -> int:
+        """Return what refunds and chargebacks have taken from a seller's hold after a time."""
+        deducted_minor = 0
+        for entry in self.entries:
+            if (
+                entry["seller_id"] == seller_id
+                and entry["kind"] in _DEDUCTIONS
+                and entry["booked_at"] > since
+            ):
+                is_taken = entry["debit"] == AccountKind.HELD
+                deducted_minor += entry["amount_minor"] if is_taken else -entry["amount_minor"]
+        return deducted_minor
 
     def _booked(self, kind: PostingKind, cause_id: UUID) -> int:
         return sum(
@@ -388,6 +421,10 @@ def _in_words(name: str, value: object) -> object:
     return explain(value) if name == "bank_said" and isinstance(value, str) else value
 
 
+# The postings that change a hold's amount before its release.
+_DEDUCTIONS: Final = frozenset(
+    {PostingKind.REFUND_RESERVED, PostingKind.HELD_TAKEN_BACK, PostingKind.HELD_RESTORED}
+)
 # A frozen seller's holds are released as usual; only their payouts wait.
 _NO_OBSTACLE: Final = frozenset({None, Why.PERIOD, Why.SELLER_FROZEN})
 _WORDS: Final = {

@@ -405,6 +405,18 @@ def test_multi_seller_order_shows_which_sellers_delivery_is_outstanding(ada, pay
     assert re.findall(r"Delivery postponed for (\w)", timeline) == ["b", "a"]
 
 
+@pytest.mark.parametrize("refund_minor", [40_00, 100_00])
+def test_refund_leaves_the_amounts_of_earlier_steps(ada, paying, refund_minor):
+    shop, order = a_pre_order(paying, a=100_00)
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"a": 10_00}))
+    paying.send_buyer_requests(order_delivered(shop.id, order))
+    assert "|Delivered by a 90.00 EUR|" in read(ada, "order", shop.id, order["order_id"])[2]
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"a": refund_minor - 10_00}))
+    _, _, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert "|Held for a 100.00 EUR|" in timeline
+    assert "|Delivered by a 90.00 EUR|" in timeline
+
+
 def test_refunded_orders_details_agree_with_its_headline(ada, paying):
     shop = HandlerShop(paying, currency="EUR", fee_bps=1_000)
     paying.send_bank_events(bank_credited(credit_data(order := shop.order(100_00))))

@@ -17,12 +17,14 @@ from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Mark
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
+from tests.workflow_support.iso_connector import BankOfFiles
 from tests.workflow_support.seller_page import serving_page, visitor
+from tests.workflow_support.takes import connector_by_hand, take
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payout.instructions import BankStatus, TransferAnswer
 from workers.payout.passwords.commands import ResetPassword
 from workers.payout.pauses.commands import PausePayouts
-from workers.payout.sellers.commands import FreezeSeller
+from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
 from workers.payout.withdrawals.limit_commands import ChangeShopLimits
 
 ALL_TIME = {"currency": "EUR", "from": "2020-01-01T00:00:00Z", "to": "2100-01-01T00:00:00Z"}
@@ -400,6 +402,24 @@ def test_payout_schedule_shows_either_its_next_date_or_why_it_cannot_run(market,
     assert lowered.warning is None
     assert "no scheduled payout in EUR can run" in too_low.warning
     assert after("withdrawal_terms SET minimum_minor = 1000") == ("limited", ["schedule_limited"])
+
+
+def test_payout_is_on_its_way_only_once_its_file_has_left(make_harness, engine, url, tmp_path):
+    with connector_by_hand(engine, tmp_path) as connector:
+        market = Market(make_harness(BankOfFiles(connector)))
+        market.sell(market.enrol("ada"), 10_000)
+        withdrawal_id = market.withdraw("ada", 4_000)
+        with visitor(url, market.link("ada")) as ada:
+            waiting = read(ada, "payout", id=withdrawal_id)["payout"]
+            assert waiting["state"] == "processing"
+
+            freeze = FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.LEGAL, silent=True)
+            execute(market.harness, freeze)
+            assert read(ada, "payout", id=withdrawal_id)["payout"] == waiting
+
+            execute(market.harness, UnfreezeSeller(shop=market.shop, seller="ada"))
+            take(market.harness, connector)
+            assert read(ada, "payout", id=withdrawal_id)["payout"]["state"] == "sent"
 
 
 def test_page_reveals_neither_a_silent_freeze_nor_a_fraud_rejection_code(market, ada):

@@ -1,0 +1,179 @@
+"""Every page that shows a payout or a refund says where its money is."""
+
+import json
+import re
+
+import pytest
+
+from accounting.actions.fields import InputFile
+from holdfast.cli.app import main
+from tests.integration.command_support.command_runs import outbox_mark, relay_since
+from tests.integration.holdfast.console.office import text_of
+from tests.integration.workers.payout.gate.market import OTHER_WITHDRAWAL, WITHDRAWAL, Market
+from tests.integration.workers.payout.gate.stops import STOPS, commit_file
+from tests.workflow_support import iso_files as iso
+from tests.workflow_support.harness import Harness
+from tests.workflow_support.takes import connector_by_hand, switch, take
+from workers.payout.sellers.commands import AddShopDestination
+
+BADGE = r'<span class="badge[^>]*>([^<]*)'
+
+
+class OfficeMarket(Market):
+    """What needs two operators goes through the console, since this database enforces their logins."""
+
+    def __init__(self, harness, connector, office):
+        self.office = office
+        super().__init__(harness, connector)
+
+    def agree(self, form, **values):
+        office = self.office
+        with office.logged_in(office.ada) as ada, office.logged_in(office.ben) as ben:
+            proposal = ada.run(f"/actions/{form}", office.ada.password, shop=self.shop, why="x", **values)
+            assert "approved and executed" in ben.approve(proposal.url.params["id"], office.ben.password).text
+
+    def pay_shop(self):
+        account = json.dumps({"type": "iban", "iban": iso.BUYERS, "holder_name": "The Shop"})
+        self.run(AddShopDestination(shop=self.shop, why="x", destination="own", file=InputFile("a", account)))
+        mark = outbox_mark(self.harness)
+        self.agree(
+            "shop-payout", reference="fees", source="fees", amount="3", currency="EUR", destination="own"
+        )
+        relay_since(self.harness, mark)
+
+
+@pytest.fixture
+def market(office, tmp_path):
+    harness = Harness(office.harness.engine)
+    # The connector then pays from its own account.
+    harness.execute("UPDATE bank_accounts SET pays_out = false")
+    with connector_by_hand(harness.engine, tmp_path) as connector:
+        yield OfficeMarket(harness, connector, office)
+    harness.execute("DELETE FROM payout_pauses")
+    harness.close()
+
+
+def transfer_of(market, amount_minor):
+    query = """SELECT end_to_end_id FROM transfers JOIN payouts USING (payout_id)
+               WHERE shop_id = :shop AND amount_minor = :amount"""
+    return market.harness.value(query, shop=market.shop, amount=amount_minor)
+
+
+def badges_of_withdrawal(browser, market):
+    """Return the badges of the withdrawal of 50.00, from every page that has one."""
+    shop = f"shop={market.shop}"
+    link = f">w-{WITHDRAWAL}</a>"
+    patterns = {
+        f"/withdrawal?{shop}&id=w-{WITHDRAWAL}": f"<h1>.*?{BADGE}",
+        f"/transfer?id={transfer_of(market, WITHDRAWAL)}": f"<h1>.*?{BADGE}",
+        f"/withdrawals?{shop}": f"{link}.*?{BADGE}",
+        f"/seller?{shop}&id={market.seller}": f"{link}</td>.*?{BADGE}",
+        f"/seller/statement?{shop}&id={market.seller}": f">Withdrawal {BADGE}",
+    }
+    return {re.search(pattern, browser.get(path).text)[1] for path, pattern in patterns.items()}
+
+
+def badges_of_the_rest(browser, market):
+    """Return the badges of both refunds, one of which has two parts, and of the shop's payout."""
+    shop = f"shop={market.shop}"
+    refunds = re.findall(BADGE, browser.get(f"/refunds?{shop}").text)
+    assert len(refunds) == 2
+    order = browser.get(f"/order?{shop}&id={market.refunded['order_id']}").text
+    return {
+        *refunds,
+        re.search(BADGE, order.partition("<h2>Refunds")[2])[1],
+        re.search(f"<h1>.*?{BADGE}", browser.get(f"/payout?{shop}&id=fees").text)[1],
+        re.search(f">fees</a>.*?{BADGE}", browser.get(f"/shop?id={market.shop}").text)[1],
+    }
+
+
+def headline(browser, market, amount_minor=WITHDRAWAL):
+    page = text_of(browser.get(f"/withdrawal?shop={market.shop}&id=w-{amount_minor}"))
+    return page.partition(" Timeline ")[0].partition(" EUR for ")[2].partition(" ")[2]
+
+
+def test_payments_have_not_left_until_their_take(market, ada, office, monkeypatch, capsys):
+    market.with_every_kind().submit()
+    assert badges_of_withdrawal(ada, market) == {"Waits to be taken"}
+    assert badges_of_the_rest(ada, market) == {"Waits to be taken"}
+    waits = "has not been sent yet, and waits for an operator to take it to the bank"
+    assert headline(ada, market) == f"{waits}."
+    assert f"of 50.00 EUR {waits}." in ada.read(f"/seller?shop={market.shop}&id={market.seller}")
+    assert waits in ada.read(f"/order?shop={market.shop}&id={market.refunded['order_id']}")
+
+    ada.run("/actions/pause", shop=market.shop, why="fraud")
+    assert badges_of_withdrawal(ada, market) == {"Stopped, not sent"}
+    assert badges_of_the_rest(ada, market) == {"Stopped, not sent"}
+    assert headline(ada, market) == "has not been sent, and is stopped because payouts are paused."
+
+    market.harness.execute("DELETE FROM payout_pauses")
+    take(market.harness, market.connector)
+    [file] = market.connector.kept.names()
+    assert badges_of_withdrawal(ada, market) == {"Taken by an operator"}
+    assert badges_of_the_rest(ada, market) == {"Taken by an operator"}
+    assert "Do not sign" not in headline(ada, market)
+
+    ada.run("/actions/pause", shop=market.shop, why="fraud")
+    assert badges_of_withdrawal(ada, market) == {"Taken by an operator"}
+    assert f"is in payment file {file}, which ada took" in headline(ada, market)
+    assert "Do not sign that file, because payouts are paused" in headline(ada, market)
+
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.ada.url)
+    capsys.readouterr()
+    assert main(["trace", "--shop", market.shop, "--withdrawal", f"w-{WITHDRAWAL}"]) == 0
+    printed = capsys.readouterr().out
+    assert f"its transfer is in payment file {file}" in printed
+    assert "final status" not in printed
+
+
+def test_rejected_withdrawal_never_reads_as_sent(market, ada):
+    market.withdraw()
+    market.submit()
+    market.agree("reject-withdrawal", withdrawal=f"w-{WITHDRAWAL}")
+    assert badges_of_withdrawal(ada, market) == {"Being cancelled, not sent"}
+    assert headline(ada, market) == "has not been sent, and is being cancelled because operators rejected it."
+
+    market.connector.write()
+    assert badges_of_withdrawal(ada, market) == {"Failed"}
+    assert "booked at the next status check" in headline(ada, market)
+
+
+def test_uploaded_payment_is_at_the_bank_once_its_file_is_collected(market, ada):
+    switch(market.connector, by_hand=False)
+    market.connect()
+    other, _ = market.a_seller(10_000)
+    market.withdraw()
+    market.withdraw(OTHER_WITHDRAWAL, other)
+    commit_file(market)
+    assert badges_of_withdrawal(ada, market) == {"Queued for the bank"}
+
+    STOPS["freeze"].make(market)
+    assert headline(ada, market).endswith("is stopped because the seller is frozen.")
+    assert headline(ada, market, OTHER_WITHDRAWAL).endswith("because another payment of its file is stopped.")
+
+    STOPS["freeze"].lift(market)
+    market.connector.write()
+    assert badges_of_withdrawal(ada, market) == {"File not collected"}
+
+    [path] = market.connector.out()
+    path.unlink()
+    market.connector.write()
+    assert badges_of_withdrawal(ada, market) == {"At the bank"}
+
+
+def test_payout_whose_debit_names_another_account_does_not_read_as_paid(market, ada):
+    market.withdraw()
+    market.submit()
+    take(market.harness, market.connector)
+    debit = iso.Entry(
+        "50.00",
+        "DBIT",
+        code="PMNT/ICDT/ESCT",
+        end_to_end_id=transfer_of(market, WITHDRAWAL),
+        payee="NL91ABNA0417164300",
+    )
+    market.connector.receive("day.xml", iso.statement([debit], "50.00", "0.00"))
+    market.harness.fire_timers("check_transfer")
+    assert market.money().get("in_payout", 0) == 0
+    assert badges_of_withdrawal(ada, market) == {"Debit names another account"}
+    assert headline(ada, market).startswith("was debited, but the debit names another account than")
