@@ -48,6 +48,7 @@ _RECORDS = {
     "/bank/file": "SELECT message_id AS id FROM connector.payment_files",
     "/bank/day": "SELECT current_date - 1 AS day",
     "/shop": f"SELECT shop AS id FROM ({_SELLER}) AS busiest",
+    **dict.fromkeys(("/reports/month", "/reports/month.csv"), "SELECT to_char(now(), 'YYYY-MM') AS month"),
     "/search": "SELECT 'no-such-id' AS q",
     "/todo": "SELECT 'reviews' AS kind",
     **dict.fromkeys(("/seller", "/seller/statement", "/seller/statement.csv"), _SELLER),

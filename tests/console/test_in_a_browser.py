@@ -5,6 +5,8 @@ from playwright.sync_api import expect
 
 from tests.console.browser import inspect, log_in, search
 from tests.integration.holdfast.console.office import pages_of
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.days import today
 
 
 @pytest.fixture(scope="module")
@@ -62,6 +64,23 @@ def test_clawback_can_be_approved_only_by_a_second_operator(ada, open_tab, offic
     inspect(ada, "activity-approved")
     ada.goto("/approvals?state=decided")
     inspect(ada, "approvals-decided")
+
+
+def test_accountant_opens_the_month_on_a_page(ada, office):
+    shop = CardShop(office.harness, currency="EUR", fee_bps=1_000)
+    shop.deposit(150_00)
+    order = shop.order(5_000_00)
+    shop.settle(line("payment", order, fee=75_25))
+    shop.release(order)
+    shop.settle(line("chargeback", order, -300_00, fee=15_00))
+    ada.goto(f"/reports?shop={shop.id}")
+    ada.get_by_label("Month", exact=True).fill(f"{today():%Y-%m}")
+    ada.get_by_role("button", name="Show month").click()
+    expect(ada.get_by_role("row", name="Commission 470.00")).to_be_visible()
+    expect(ada.get_by_role("row", name="Income less costs 379.75")).to_have_count(2)
+    expect(ada.get_by_role("row", name="Closing balance 529.75")).to_be_visible()
+    expect(ada.get_by_role("status")).to_contain_text("not final yet")
+    inspect(ada, "month-of-a-card-shop")
 
 
 @pytest.mark.release

@@ -5,6 +5,7 @@ import csv
 from collections import Counter, defaultdict
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from functools import partial
 from itertools import zip_longest
 
 from tests.marketplace.clock import days, until
@@ -13,6 +14,7 @@ from tests.marketplace.promises import Promise, require
 # A statement's names for the figures of the sellers' report.
 _FIGURES = {"price": "gross", "refunds": "refunds", "clawbacks": "clawbacks", "commission": "fees"}
 _COMMISSION = ("fee_taken", "part_fee_taken", "fee_returned", "fee_restored")
+_DEPOSITS = ("first deposit", "deposit", "closing deposit")
 
 
 class Accountant:
@@ -58,6 +60,25 @@ class Accountant:
         for command, filed in self._reports.items():
             for then, now in zip_longest(filed.split("\n"), (await self._report(*command)).split("\n")):
                 require(then == now, Promise.ACCOUNTANT, f"`{' '.join(command)}` had {then}, and has {now}")
+
+    async def check_month(self):
+        """Compare the month on a page with the facts, once every shop has closed. A run may span two."""
+        world = self._world
+        today = datetime.now(UTC)
+        rows = []
+        for month in sorted({self._run["from"][:7], f"{today:%Y-%m}"}):
+            report = _rows(await self._report("month", month))
+            download = _rows(await self._download("/reports/month.csv", month=month))
+            _same(f"the report of {month}", command=report, console=download)
+            rows += report
+        for shop in world.shops.values():
+            options = (f"--shop={shop.id}", f"--bank-day={today:%F}", "--net-chargebacks")
+            balances = _balances(_rows(await self._report("trial-balance", *options)), "account")
+            own_rows = [row for row in rows if row["shop"] == shop.id]
+            world.check(shop, partial(_check_shops_month, shop, own_rows, balances))
+        company = _by_key([row for row in rows if row["shop"] == "_house"])
+        charges = sum(entry.amount for entry in world.bank.entries.values() if entry.purpose == "bank charge")
+        _same("the bank's charges", facts=charges, month=company["bank_charges"])
 
     async def check_shop(self, shop):
         """Compare the figures of a shop whose orders have all ended."""
@@ -116,6 +137,58 @@ class Accountant:
         }
 
 
+def _check_shops_month(shop, rows, balances):
+    month = _by_key(rows)
+    counts = _by_key(rows, "count")
+    orders = shop.orders.values()
+    entries = [entry for entry in shop.world.bank.entries.values() if entry.account is shop.account]
+    wrong = []
+
+    def check(what, facts, reported, tolerance=0):
+        if abs(facts - reported) > tolerance:
+            wrong.append(f"{what} {reported}, and not {round(facts)}")
+
+    check("number of orders", len(orders), counts["payment_received:incoming:received"])
+    check("sum of orders", sum(order.amount for order in orders), month["payment_received:incoming:received"])
+    check("card fees", -shop.provider.charged, month["provider_fees"])
+    check("deposits", sum(entry.amount for entry in entries if entry.purpose in _DEPOSITS), month["deposits"])
+    own_payouts = sum(entry.amount for entry in entries if entry.purpose is None)
+    check("own payouts", own_payouts, month["payouts"] + month["recovered_payouts"])
+    accounts = [account for seller in shop.sellers.values() for account in seller.accounts]
+    paid = month["payout_settled:in_payout:bank_cash"] - month["payout_returned:bank_cash:available"]
+    repaid = sum(seller.repaid for seller in shop.sellers.values())
+    check("sellers' payouts", sum(account.received for account in accounts) + repaid, paid)
+    check("repaid debts", repaid, month["repayment_received:bank_cash:receivable"])
+    changes = sum(_minor(row["amount"]) for row in rows if row["section"] in {"income", "cost", "transfer"})
+    check("way to the closing balance", balances["fees"], changes)
+    # What covers money that buyers never paid is not payable, so it stays.
+    never_paid = sum(item.price for order in orders for item in order.items if _is_clawed_back(order, item))
+    check("closing balances", never_paid, changes + balances["recovered"])
+
+    commission = sum(_commission(order, item) for order in orders for item in order.items)
+    roundings = sum(order.roundings * len(order.items) for order in orders)
+    check("commission", commission, month["commission"], roundings)
+    require(not wrong, Promise.ACCOUNTANT, f"the month has {'; '.join(wrong)}: {dict(month)}", shop)
+
+
+def _is_clawed_back(order, item):
+    """Operators claw back an order that was released and never paid. The shop's fee then stays."""
+    return order.events("seller.debited", cause="claim", seller_id=item.seller.id)
+
+
+def _commission(order, item):
+    if _is_clawed_back(order, item):
+        return item.price - item.less_commission(item.price)
+    return item.kept - item.due
+
+
+def _by_key(rows, column="amount"):
+    sums = Counter()
+    for row in rows:
+        sums[row["key"]] += _minor(row[column]) if column == "amount" else int(row[column] or 0)
+    return sums
+
+
 def _check_item(order, item, lines):
     """Compare the statement's lines about an item with what its buyer paid and kept."""
     price, refunds, clawbacks, commission = _sums(lines, *_FIGURES)
@@ -129,8 +202,7 @@ def _check_item(order, item, lines):
         require(condition, Promise.ACCOUNTANT, message, order)
 
     check(abs(price - refunds - clawbacks - commission - item.due) <= order.roundings)
-    # When operators claw back an order that was never paid, the shop's fee stays.
-    if not order.events("seller.debited", cause="claim", **hold):
+    if not _is_clawed_back(order, item):
         check(price - refunds - clawbacks == item.kept)
     if order.is_card and not order.was_charged_back:
         check(clawbacks == 0)

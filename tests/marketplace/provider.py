@@ -35,6 +35,8 @@ class Provider:
         self.settlements = 0
         self.deducted = 0
         """The sum of its fees and of all lines against the shop."""
+        self.charged = 0
+        """Its fees, less the lines that belong to no order and are no reserve."""
         self.first_deducted_at = {}
         """When a report first had a refund or chargeback, by the payment's reference."""
         self._lines = []
@@ -58,6 +60,7 @@ class Provider:
             order.was_charged_back |= kind == "chargeback"
             reference = order.card_reference
         self.deducted += fee + max(0, -gross)
+        self.charged += fee if order or kind == "reserve" else fee - gross
         line_id = f"txn_{next(self._numbers)}"
         self._lines.append((line_id, kind, reference, gross, fee))
         return line_id

@@ -129,6 +129,7 @@ class World:
         if not self.failures:
             await self.play(self.company.owner, closing.close_the_books(self))
             await self.play(self.company.owner, self.accountant.check_filed_reports())
+            await self.play(self.company.owner, self.accountant.check_month())
             self._say(f"{len(self.nights.midnights)} midnights are checked")
             await self.play(self.company.owner, self.nights.check())
         if self.holdfast.is_monitored and not self.failures:

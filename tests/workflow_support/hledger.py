@@ -22,9 +22,9 @@ class Hledger:
             ["env", "LC_ALL=C.UTF-8", *arguments], cwd=self.folder, encoding="utf-8"
         )
 
-    def import_file(self, name, content):
+    def import_file(self, name, content, rules="journal"):
         (self.folder / name).write_text(content, encoding="utf-8")
-        self.run("hledger", "-f", "books.journal", "import", name, "--rules-file", "examples/journal.rules")
+        self.run("hledger", "-f", "books.journal", "import", name, "--rules-file", f"examples/{rules}.rules")
 
     def balances(self, *options):
         """Return the debits less credits that are not 0, by `shop:account` and currency."""

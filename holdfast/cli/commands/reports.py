@@ -28,6 +28,7 @@ from infra.documents import write_csv
 from ledger.ids import ShopId
 from workers.query.finance import books, reports
 from workers.query.finance.adjustments import last_day_before
+from workers.query.finance.month import Month, read_month
 from workers.query.listing.exports import Export, prepare_export
 from workers.shops.store import is_shop
 
@@ -46,6 +47,23 @@ def _read_local(name: str, text: str, zone: tzinfo) -> datetime:
     except ValueError:
         raise BadUsage(f"{name} must be a date such as 2026-11-01, or an RFC 3339 time") from None
     return moment if ":" in text else moment.replace(tzinfo=zone)
+
+
+@app.command("month")
+@example("2026-12 --shop acme")
+def report_month(
+    typed: Annotated[str, typer.Argument(metavar="MONTH", help="A month such as 2026-12, in UTC.")],
+    shop: OptionalShopOption = None,
+    *,
+    json: JsonOption = False,
+) -> None:
+    """Write a month on a page: your income, costs and balance, and the postings summed by kind."""
+    try:
+        month = Month.parse(typed)
+    except ValueError as error:
+        raise BadUsage(f"MONTH {error}") from None
+    with _reading(shop) as connection:
+        _write(read_month(connection, shop, month).as_export(), as_json=json)
 
 
 @app.command("sellers")

@@ -8,8 +8,11 @@ from starlette.responses import Response
 
 from holdfast.console.downloads import Download, read_period, read_shop
 from holdfast.console.web import PageError, Visit, page
+from infra.postgres.engine import lift_time_outs
+from ledger.accounts import HOUSE
 from workers.query.finance import books, reports
 from workers.query.finance.bank_day import end_of
+from workers.query.finance.month import Month, read_month
 from workers.query.listing.exports import Export
 from workers.shops.store import find_shop_ids
 
@@ -20,7 +23,42 @@ def show_reports(visit: Visit) -> Response:
     shop = read_shop(visit)
     today = datetime.now(UTC).date()
     with visit.reading() as connection:
-        return visit.render("reports", shops=find_shop_ids(connection), shop=shop, today=today)
+        shops = find_shop_ids(connection)
+    return visit.render("reports", shops=shops, shop=shop, today=today, month=_last_month())
+
+
+def _last_month() -> Month:
+    return Month(datetime.now(UTC).date().replace(day=1)).previous
+
+
+def _read_chosen_month(visit: Visit) -> Month:
+    try:
+        return Month.parse(visit.query["month"]) if visit.query.get("month") else _last_month()
+    except ValueError as error:
+        raise PageError(f"`month` {error}. Go back and correct it.") from None
+
+
+def show_month(visit: Visit) -> Response:
+    shop = read_shop(visit)
+    month = _read_chosen_month(visit)
+    with visit.reading() as connection:
+        # Its cut by the bank's day reads the whole history, which can take longer than a page may.
+        lift_time_outs(connection)
+        report = read_month(connection, shop, month)
+        shops = find_shop_ids(connection)
+    return visit.render("month", report=report, month=month, shops=shops, shop=shop, house=HOUSE)
+
+
+def download_month(visit: Visit) -> Response:
+    shop = read_shop(visit)
+    month = _read_chosen_month(visit)
+    return Download(
+        visit,
+        lambda connection: read_month(connection, shop, month).as_export(),
+        "month",
+        shop or _ALL,
+        month,
+    )
 
 
 def download_journal(visit: Visit) -> Response:
@@ -55,15 +93,14 @@ def download_trial_balance(visit: Visit) -> Response:
 def download_sellers(visit: Visit) -> Response:
     shop = read_shop(visit)
     period = read_period(visit)
-    return Download(
-        visit,
-        lambda connection: reports.report_sellers(
-            connection, [shop] if shop else find_shop_ids(connection), period.start, period.end
-        ),
-        "sellers-report",
-        shop or _ALL,
-        period,
-    )
+    is_by_month = visit.query.get("by") == reports.Interval.MONTH
+    by = reports.Interval.MONTH if is_by_month else reports.Interval.QUARTER
+
+    def read(connection: Connection) -> Export:
+        shop_ids = [shop] if shop else find_shop_ids(connection)
+        return reports.report_sellers(connection, shop_ids, period.start, period.end, by=by)
+
+    return Download(visit, read, "sellers-report", shop or _ALL, is_by_month and "by-month", period)
 
 
 def download_safeguarding(visit: Visit) -> Response:
@@ -78,6 +115,8 @@ def download_safeguarding(visit: Visit) -> Response:
 
 ROUTES: Final = (
     page("/reports", show_reports),
+    page("/reports/month", show_month),
+    page("/reports/month.csv", download_month),
     page("/reports/journal.csv", download_journal),
     page("/reports/trial-balance.csv", download_trial_balance),
     page("/reports/sellers.csv", download_sellers),

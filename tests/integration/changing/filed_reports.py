@@ -115,6 +115,7 @@ def list_reports(engine, months):
     for start, end in pairwise(starts):
         period = f"--from {start} --to {end}"
         last_day = datetime.fromisoformat(end) - timedelta(days=1)
+        yield f"holdfast report month {last_day:%Y-%m}"
         yield f"holdfast report journal {period}"
         yield f"holdfast report journal --adjustments {period}"
         for cut in (f"--as-of {end}", f"--bank-day {last_day:%Y-%m-%d}"):

@@ -12,6 +12,7 @@ from decimal import Decimal
 import pytest
 
 from tests.integration.changing import daily_checks, filed_reports, releases
+from tests.workflow_support import months
 from tests.workflow_support.harness import database_engine
 
 RELEASES = [folder for folder in releases.RELEASES if (folder / filed_reports.REPORTS).exists()]
@@ -119,6 +120,31 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
         last_day = datetime.fromisoformat(end) - timedelta(days=1)
         by_bank = reports[f"holdfast report trial-balance --bank-day {last_day:%Y-%m-%d} --net-chargebacks"]
         assert imported == add(Counter(), *by_bank), name
+
+
+def as_records(table):
+    header, *rows = table
+    return [dict(zip(header, row, strict=True)) for row in rows]
+
+
+@pytest.mark.matrix(keep=2)
+def test_months_on_a_page_agree_with_the_filed_reports(filed, upgraded):
+    reports = filed["reports"]
+    journals = [name for name in reports if name.startswith("holdfast report journal --from")]
+    sellers = [row for name in reports if name.endswith("--by month") for row in as_records(reports[name])]
+    previous_trial_balance = []
+    for name in journals:
+        last_day = datetime.fromisoformat(name.split()[-1]) - timedelta(days=1)
+        month = as_records(filed_reports.read_report(upgraded, f"holdfast report month {last_day:%Y-%m}"))
+        by_bank = f"holdfast report trial-balance --bank-day {last_day:%Y-%m-%d} --net-chargebacks"
+        trial_balance = as_records(reports[by_bank])
+        adjusted_journal = as_records(filed_reports.read_report(upgraded, f"{name} --adjustments"))
+        booked = [row for row in month if not row["key"].startswith("adjustment")]
+        assert months.posting_sums(booked) == months.journal_sums(as_records(reports[name]))
+        months.assert_agrees(month, adjusted_journal, previous_trial_balance, trial_balance)
+        previous_trial_balance = trial_balance
+        sold = [row for row in sellers if int(row["month"]) == last_day.month]
+        assert months.total(month, "commission") == sum(Decimal(row["fees"]) for row in sold)
 
 
 @pytest.mark.matrix(keep=2)

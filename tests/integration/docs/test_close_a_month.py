@@ -91,6 +91,6 @@ def test_closing_december_prints_the_output_that_the_page_shows(cli, tmp_path, m
     commands = shown_commands()
     printed = {command: run(command, cli, books) for command, _ in commands}
     shown = {command: output for command, output in commands if output}
-    assert len(shown) == 6
+    assert len(shown) == 7
     for command, output in shown.items():
         assert lines_of(printed[command]) == lines_of(output), command

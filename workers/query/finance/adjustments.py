@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from sqlalchemy import Connection, text
 
 from accounting.journal.balances import lines_at_sql
+from accounting.journal.booked_postings import BookedPosting
 from accounting.journal.platform_balance import IS_DEDUCTED_CHARGEBACK
 from ledger.accounts import AccountKind
 from ledger.ids import ShopId
@@ -36,11 +37,16 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 
 
 class AdjustmentKind(StrEnum):
-    """The journal's `kind` of an adjustment; that of its reversal ends in `_reversed`."""
+    """The journal's `kind` of an adjustment."""
 
     CHARGEBACKS = "adjustment_chargebacks"  # offsets `incoming` against what sellers have borne
     BANK_DAY = "adjustment_bank_day"  # moves cash postings to the day of their bank entry
     TIME_ZONE = "adjustment_time_zone"  # moves the end of the period from local midnight to 00:00 UTC
+
+    @property
+    def reversal(self) -> str:
+        """The journal's `kind` of its reversal."""
+        return f"{self}_reversed"
 
 
 class Accounts(NamedTuple):
@@ -86,13 +92,16 @@ def find_chargeback_adjustments(connection: Connection, shop_id: ShopId | None, 
 
 def find_bank_day_adjustments(connection: Connection, shop_id: ShopId | None, day: date) -> Adjustments:
     """Add the cash postings that count by this day but were booked later, and undo the opposite ones."""
-    return _add_up(_read_shifted_amounts(connection, shop_id, day))
+    return sum_shifted(find_shifted(connection, shop_id, day))
 
 
-def _read_shifted_amounts(
-    connection: Connection, shop_id: ShopId | None, day: date
-) -> Iterator[tuple[Accounts, int]]:
-    for posting, sign in find_shifted(connection, shop_id, day):
+def sum_shifted(shifted: Iterable[tuple[BookedPosting, int]]) -> Adjustments:
+    """Return the adjustments for the postings that `find_shifted` has found."""
+    return _add_up(_shifted_amounts(shifted))
+
+
+def _shifted_amounts(shifted: Iterable[tuple[BookedPosting, int]]) -> Iterator[tuple[Accounts, int]]:
+    for posting, sign in shifted:
         accounts = Accounts(
             currency=posting.currency,
             shop_id=posting.shop_id,

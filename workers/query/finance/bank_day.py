@@ -6,7 +6,7 @@ account's cash unchanged, but would change the other balances of a closed month.
 the day on which it is made.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Final
 
@@ -81,11 +81,17 @@ def _counts_by(day: date, posting: BookedPosting, entry: BankEntry | None) -> bo
     return entry.matched_at < max(end_of(day), entry.received_at + _MATCHED_WITHIN)
 
 
-def explain_provisional(connection: Connection, currency: str, day: date) -> Iterator[str]:
-    """Yield the reasons why a currency's figures for a bank day may still change."""
+def find_provisional_reasons(
+    connection: Connection, currencies: Iterable[str], day: date
+) -> dict[str, list[str]]:
+    """Return why each currency's figures for a bank day may still change; a final one has no reasons."""
+    return {currency: [*_explain_provisional(connection, currency, day)] for currency in sorted(currencies)}
+
+
+def _explain_provisional(connection: Connection, currency: str, day: date) -> Iterator[str]:
     now = read_now(connection)
     if now < (until := final_from(end_of(day))):
-        yield f"the day is open until {format_rfc3339(until)}"
+        yield f"the period is open until {format_rfc3339(until)}"
         return
     accounts = [
         account for account in find_operating_accounts(connection, None) if account.currency == currency

@@ -1,7 +1,7 @@
 """The journal and the trial balance. Rows are streamed, so read them inside the caller's snapshot."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, datetime
 from itertools import chain, groupby
 from typing import Final
@@ -24,7 +24,7 @@ from workers.query.finance.adjustments import (
     last_day_before,
     swapped,
 )
-from workers.query.finance.bank_day import end_of, explain_provisional
+from workers.query.finance.bank_day import end_of, find_provisional_reasons
 from workers.query.listing.exports import EARLIEST, LATEST, Export, Record, read_batches
 
 _BALANCES: Final = f"""
@@ -52,7 +52,7 @@ def report_trial_balance(
     connection: Connection, shop_id: ShopId | None, at: datetime | None, *, net_chargebacks: bool = False
 ) -> Export:
     """Return the balances of what was booked before `at`. Each currency ends with a total."""
-    balances = _read_balances(connection, shop_id, at or LATEST, net_chargebacks=net_chargebacks)
+    balances = read_balances(connection, shop_id, at or LATEST, net_chargebacks=net_chargebacks)
     return Export(_BALANCE_COLUMNS, _SIDES, _balance_lines(balances))
 
 
@@ -60,16 +60,16 @@ def report_bank_day(
     connection: Connection, shop_id: ShopId | None, day: date, *, net_chargebacks: bool = False
 ) -> Export:
     """Return the trial balance at the end of a bank day, without empty accounts, and whether it is final."""
-    balances = _read_balances(connection, shop_id, end_of(day), net_chargebacks=net_chargebacks)
+    balances = read_balances(connection, shop_id, end_of(day), net_chargebacks=net_chargebacks)
     _adjust(balances, find_bank_day_adjustments(connection, shop_id, day))
     balances = {key: balance_minor for key, balance_minor in sorted(balances.items()) if balance_minor}
     export = Export(_BALANCE_COLUMNS, _SIDES, _balance_lines(balances))
-    return _with_status(connection, export, {currency for currency, _, _ in balances}, day)
+    currencies = {currency for currency, _, _ in balances}
+    return with_status(export, find_provisional_reasons(connection, currencies, day))
 
 
-def _with_status(connection: Connection, export: Export, currencies: Iterable[str], day: date) -> Export:
-    """Add a column that says whether a currency's figures for a bank day are final, and warn if not."""
-    reasons = {currency: [*explain_provisional(connection, currency, day)] for currency in sorted(currencies)}
+def with_status(export: Export, reasons: Mapping[str, Sequence[str]]) -> Export:
+    """Add a column that says whether a currency's figures are final, and warn with the reasons if not."""
     records = (
         line | {"status": "provisional" if reasons[line["currency"]] else "final"} for line in export.records
     )
@@ -77,9 +77,10 @@ def _with_status(connection: Connection, export: Export, currencies: Iterable[st
     return Export((*export.columns, "status"), export.amounts, records, warnings)
 
 
-def _read_balances(
+def read_balances(
     connection: Connection, shop_id: ShopId | None, at: datetime, *, net_chargebacks: bool
 ) -> _Balances:
+    """Return the balances of what was booked before `at`."""
     values = {"shop": shop_id, "at": at}
     balances: _Balances = Counter()
     for currency, shop, account, balance_minor in connection.execute(text(_BALANCES), values):
@@ -133,20 +134,20 @@ def report_adjusted_journal(
         _read_journal(connection, shop_id, start or EARLIEST, end),
         *(_adjustment_lines(adjustments, is_reversal=False) for adjustments in closing),
     )
-    balances = _read_balances(connection, shop_id, end, net_chargebacks=False)
+    balances = read_balances(connection, shop_id, end, net_chargebacks=False)
     currencies = {currency for currency, _, _ in balances}
     currencies |= {
         accounts.currency for adjustments in (*opening, *closing) for accounts in adjustments.amounts
     }
     export = Export(_JOURNAL_COLUMNS, _SIDES, records)
-    return _with_status(connection, export, currencies, last_day_before(end))
+    return with_status(export, find_provisional_reasons(connection, currencies, last_day_before(end)))
 
 
 def _adjustment_lines(adjustments: DatedAdjustments, *, is_reversal: bool) -> Iterator[Record]:
     """Each has an id that is the same at every reading, and is the cause of its reversal."""
     made_at, reversed_at = map(format_rfc3339, (adjustments.made_at, adjustments.reversed_at))
     kind = adjustments.kind.value
-    reversal_kind = f"{adjustments.kind}_reversed"
+    reversal_kind = adjustments.kind.reversal
     for accounts, amount_minor in sorted(adjustments.amounts.items()):
         id_ = key_id(kind, made_at, *accounts)
         both = dict.fromkeys(_JOURNAL_COLUMNS) | {

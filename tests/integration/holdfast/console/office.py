@@ -209,6 +209,7 @@ def pages_of(books):
         "shops": "/shops",
         "shop": "/shop?id=lantern",
         "reports": "/reports",
+        "month": f"/reports/month?month={books.day:%Y-%m}",
     }
 
 

@@ -166,6 +166,31 @@ def test_the_journal_has_a_byte_order_mark_and_hledger_reads_it(ada, tmp_path):
     assert books.balances() == as_in_hledger(ada.get("/reports/trial-balance.csv").text)
 
 
+def test_month_on_a_page_shows_the_figures_of_its_file_and_why_it_is_not_final(office, ada):
+    month = office.harness.value("SELECT to_char(max(booked_at) AT TIME ZONE 'UTC', 'YYYY-MM') FROM postings")
+    rows = download(ada, f"/reports/month.csv?month={month}")
+    text = ada.read(f"/reports/month?month={month}")
+    assert {row["section"] for row in rows} >= {"balance", "posting"}
+    for row in rows:
+        postings = (row["key"], row["debit_account"], row["credit_account"], row["count"])
+        cells = (row["name"], *(postings if row["count"] else ()), f"{Decimal(row['amount']):,}")
+        assert " ".join(cells) in text
+    assert "The figures in EUR are not final yet." in text
+    assert "The period is open until" in text
+    assert file_name(ada, f"/reports/month.csv?month={month}&shop=other") == f"month-other-{month}.csv"
+    assert "lantern, EUR" not in ada.read(f"/reports/month?month={month}&shop=other")
+    assert "Nothing was booked in this month." in ada.read("/reports/month?month=2020-01")
+    assert "must be a month such as 2026-12" in text_of(ada.get("/reports/month?month=January"))
+
+
+def test_sellers_report_can_be_by_month(ada):
+    by_quarter = download(ada, "/reports/sellers.csv")
+    by_month = download(ada, "/reports/sellers.csv?by=month")
+    assert "month" not in by_quarter[0]
+    assert all(1 <= int(row["month"]) <= 12 for row in by_month)
+    assert sum(Decimal(row["fees"]) for row in by_month) == sum(Decimal(row["fees"]) for row in by_quarter)
+
+
 def test_seller_and_safeguarding_csv_reports_include_only_the_requested_period(office, ada):
     released = office.harness.value("SELECT sum(amount_minor) FROM postings WHERE kind = 'released'")
     assert sum(Decimal(row["net"]) for row in download(ada, "/reports/sellers.csv")) * 100 == released
