@@ -262,8 +262,8 @@ class Payments(_Part):
     # In the SEPA set, ä becomes "ae" or "a". The default is the spelling of profiles that predate this key.
     umlauts: Literal["german", "plain"] = "german"
     # Whether the SEPA set gets a guessed reading of a name in a script such as Chinese, Japanese or Arabic.
-    # Otherwise that payment is refused. The default keeps paying accounts that were enrolled with such names.
-    guess_readings: bool = True
+    # Otherwise that payment is refused, and its money stays with its owner.
+    guess_readings: bool = False
     text: Annotated[OneLine, Len(1, 100)] = "Payout"
     # Whether accounts without an IBAN can be paid, by the number of a bank and of an account.
     plain_accounts: bool = False

@@ -118,7 +118,7 @@ class _Writer:
         # The schema allows no empty text.
         return escape(_written(value, self._terms)[:most].strip() or "NOTPROVIDED")
 
-    def _party(self, name: str, address: PostalAddress | None) -> str:
+    def _party(self, name: str, address: PostalAddress | None, *, is_payee: bool = False) -> str:
         name_element = f"<Nm>{self.text(name, MAX_NAME)}</Nm>"
         if address is None:
             return name_element
@@ -130,10 +130,11 @@ class _Writer:
             ("CtrySubDvsn", address.region, 35),
             ("Ctry", address.country, 2),
         )
+        # A payee's town was checked when the payment was accepted, perhaps under an earlier profile.
         written = "".join(
             f"<{tag}>{self.text(value, most)}</{tag}>"
             for tag, value, most in parts
-            if value and is_writable(value, self._terms)
+            if value and (is_writable(value, self._terms) or (is_payee and tag == "TwnNm"))
         )
         return f"{name_element}<PstlAdr>{written}</PstlAdr>"
 
@@ -203,7 +204,7 @@ class _Writer:
         return (
             f"<CdtTrfTxInf><PmtId><EndToEndId>{escape(payment.end_to_end_id)}</EndToEndId></PmtId>"
             f'<Amt><InstdAmt Ccy="{self._file.account.currency}">{amount}</InstdAmt></Amt>{agent}'
-            f"<Cdtr>{self._party(payee.name, payee.address)}</Cdtr>"
+            f"<Cdtr>{self._party(payee.name, payee.address, is_payee=True)}</Cdtr>"
             f"<CdtrAcct>{_account(payee.account)}{kind}</CdtrAcct>{text}</CdtTrfTxInf>\n"
         )
 

@@ -38,11 +38,17 @@ _QR_IBAN_PROBLEM: Final = (
 )
 
 
+class _RecordedTerms(Payments):
+    """The terms as they are stored, without defaults. So these defaults never change, unlike a profile's."""
+
+    guess_readings: bool = True
+
+
 class Routing(BaseModel, frozen=True):
     """The paying accounts and the terms that choose a payment's route."""
 
     accounts: tuple[Account, ...]
-    terms: Payments
+    terms: _RecordedTerms
     # Since when the payout worker has used the connector with these, and when it was last seen to.
     since: datetime
     polled_at: datetime
@@ -109,7 +115,7 @@ def renew_routing(
             )
             for account in accounts.values()
         ),
-        terms=Payments(initiating_party="A", **{key: getattr(profile.payments, key) for key in _KEYS}),
+        terms=_RecordedTerms(initiating_party="A", **{key: getattr(profile.payments, key) for key in _KEYS}),
         since=now,
         polled_at=polled_at,
         qr_ibans_refused_since=(recorded.qr_ibans_refused_since if recorded else None) or now,

@@ -388,3 +388,9 @@ def test_settings_suggested_for_austrian_banks_allow_sepa_payments_without_our_a
     assert "<Dbtr><Nm>A</Nm></Dbtr>" in written(routed(payees, account, profile.payments), profile.payments)
     assert choose_route(TURKISH, 100, account, profile.payments) == UnwritableTransfer("AG03")
     assert [*profile.warnings()] == []
+
+
+def test_payment_that_was_accepted_with_guessed_readings_keeps_its_name_and_town(written):
+    payee = Payee("张三", "12345-6", "100", "CN", address=PostalAddress(town="北京", country="CN"))
+    file = replace(FILE, payments=[Payment("w-1", 1, payee, "")])
+    assert written(file, TERMS) == written(file, TERMS.model_copy(update={"guess_readings": True}))

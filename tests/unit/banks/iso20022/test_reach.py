@@ -49,9 +49,9 @@ def test_sepa_payments_need_no_domestic_address():
 
 
 @pytest.mark.parametrize("name", ["山田 太郎", "曾乐", "محمد", "Acme 株式会社"])
-def test_name_with_an_ambiguous_transliteration_is_refused_if_guessing_is_off(name):
+def test_name_with_an_ambiguous_transliteration_is_refused_by_default(name):
     payee = replace(AMERICAN, name=name)
-    assert route(example("us", guess_readings=False), payee) == UnwritableTransfer("BE22")
+    assert route(example("us"), payee) == UnwritableTransfer("BE22")
     assert isinstance(route(example("us", guess_readings=True), payee), Route)
     assert isinstance(route(example("us", guess_readings=False, characters="any"), payee), Route)
 

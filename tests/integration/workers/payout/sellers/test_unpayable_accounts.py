@@ -121,8 +121,9 @@ def test_unpayable_national_bank_code_is_refused_but_its_bic_is_paid(bank, shop,
         (BRAZILIAN | {"country": "DE", "address": None}, {"require_domestic_addresses": True}, "address"),
         (SWISS, {}, None),
         (SWISS, {"address": None}, "iban"),
-        (SWISS | {"holder_name": "张三"}, {"guess_readings": False}, "holder_name"),
-        (SWISS | {"holder_name": "张三"}, {"guess_readings": False, "characters": "any"}, None),
+        (SWISS | {"holder_name": "张三"}, {}, "holder_name"),
+        (SWISS | {"holder_name": "张三"}, {"guess_readings": True}, None),
+        (SWISS | {"holder_name": "张三"}, {"characters": "any"}, None),
     ],
 )
 def test_an_account_is_refused_exactly_if_its_payout_would_fail(bank, shop, destination, terms, field):
@@ -192,6 +193,21 @@ def test_replay_keeps_an_account_that_was_payable_at_the_time(bank, shop):
     bank.run()
     assert enrol(shop, WITH_BIC, replayed_from=HOUR) is None
     assert enrol(shop, WITH_BIC) is not None
+
+
+@pytest.mark.parametrize("is_connector_back", [False, True])
+def test_replay_keeps_a_name_that_was_guessed_by_default_before_the_upgrade(bank, shop, is_connector_back):
+    chinese = SWISS | {"holder_name": "张三"}
+    bank.last_ran(2 * HOUR)
+    # Release 0.12 guesses by default, and stores no default.
+    bank.execute("UPDATE connector.journal SET reach = reach #- '{routing,terms,guess_readings}'")
+    if is_connector_back:
+        bank.run()
+    assert enrol(shop, chinese, replayed_from=HOUR) is None
+    bank.run()
+    assert enrol(shop, chinese) is not None
+    # Its workers may still run, and would take a missing key for true.
+    assert bank.query("SELECT reach #>> '{routing,terms,guess_readings}' FROM connector.journal") == ["false"]
 
 
 def test_a_replay_refuses_an_account_again_although_the_profile_has_changed(bank, shop):
