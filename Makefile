@@ -44,6 +44,7 @@ demo: ## set up, run the order lifecycle with real messages, then audit it (< 2 
 	@$(bin)/holdfast demo
 
 up: ## start RabbitMQ, PostgreSQL, the simulated bank and the workers in the background (HOLDFAST_SCALE="payment=2")
+	@$(if $(HOLDFAST_BANK),$(set_up) pages)
 	@$(set_up) runtime
 	@$(bin)/holdfast up
 
