@@ -1,5 +1,6 @@
 """Approval policies: who may run a command, and how many operators must agree. `approvals` enforces them."""
 
+from collections.abc import Collection
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum, Flag, StrEnum, auto
 
@@ -96,6 +97,11 @@ class Policy:
     def is_queued(self) -> bool:
         """Whether the `approvals` process executes the command once operators are identified by login."""
         return self.approval not in {Approval.STOP, Approval.SECOND, Approval.OWNER, Approval.BROKER}
+
+    def may_request(self, roles: Collection[str]) -> bool:
+        """Whether an operator with these roles may run or propose the command. Every operator may stop."""
+        allowed = Role if self.approval is Approval.STOP else (Role.SUPPORT, *self.area.value)
+        return any(role in roles for role in allowed)
 
     @property
     def words(self) -> str:

@@ -19,7 +19,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.actions.command import BaseCommand, Content, PagedCommand, Rule
 from accounting.actions.context import CommandSession, ExecutedProposal
 from accounting.actions.fields import ValidationContext
-from accounting.actions.policy import Actor, Approval, Policy, Role, SecondCall
+from accounting.actions.policy import Actor, Approval, Policy, SecondCall
 from accounting.actions.result import Result
 from accounting.actions.store import Action
 from accounting.errors import ApprovalRequired, CommandFailed, Deferred, NotYet, one_line
@@ -93,7 +93,7 @@ class Executor:
             if not roles:
                 raise CommandFailed(f"{proposal.proposed_by} is no longer an operator")
             has_role = bool(roles & set(policy.area.value))
-            if not has_role and Role.SUPPORT not in roles:
+            if not policy.may_request(roles):
                 raise _lacks_role(policy, proposal.proposer)
             source = ValidationContext(self._files_of(proposal), is_stored=True)
             command = kind.decode(proposal.content, why=proposal.why, source=source)

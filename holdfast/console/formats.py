@@ -14,6 +14,8 @@ from infra.crypto.destinations import mask_iban
 from infra.documents import printable
 from ledger.money import format_minor
 from schemas.currencies import CURRENCY_DIGITS
+from schemas.reasons import Reason
+from workers.payout.gate.decisions import GateReason
 
 _MAJOR: Final = re.compile(r"[0-9]{1,20}(\.[0-9]{1,20})?")
 _AMOUNT_IN_TEXT: Final = re.compile(r"(?<![\w.,])([1-9][0-9]{3,19})(?=(?:\.[0-9]+)? ([A-Z]{3})\b)")
@@ -25,6 +27,11 @@ _PRIVATE_MEMBER: Final = re.compile(
 )
 _ACCOUNT_IN_MESSAGE: Final = re.compile(
     r"(?<!\S)([a-z0-9-]{1,64}/)(\S+)(?=: -?[0-9])|\b(?!RF)[A-Z]{2}[0-9]{2}[A-Z0-9]{11,30}\b"
+)
+# A reason code as a clause of a command's message, with any field's name: `invalid_data: order_id: …`.
+_CODES: Final = "|".join(code for code in (*Reason, *GateReason) if "_" in code)
+_CODE_IN_MESSAGE: Final = re.compile(
+    rf"(?:^|(?<=: ))(?:{_CODES})(?:: [a-z_]+(?=: ))?(?=[:;.]|$)", re.IGNORECASE
 )
 _MASKED: Final = re.compile(r"(\w{0,4}…\w{0,4})?")
 _ROW_OR_CELL: Final = re.compile(r'<t([rdh])\b(?: scope="row")?(?: colspan="([0-9])")?')
@@ -107,8 +114,9 @@ def capitalized(text: str) -> str:
 
 
 def with_code(text: str) -> Markup:
-    """HTML-escape a message, and wrap its `backquoted` parts in <code> tags."""
+    """HTML-escape a message, put reason codes in words, and wrap `backquoted` parts in <code> tags."""
     parts = printable(text).split("`")
+    parts[::2] = [_CODE_IN_MESSAGE.sub(lambda found: words(found[0]), part) for part in parts[::2]]
     return Markup().join(
         Markup("<code>{}</code>").format(part) if position % 2 else part
         for position, part in enumerate(parts)

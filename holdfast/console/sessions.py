@@ -17,8 +17,10 @@ import structlog
 from psycopg.errors import InsufficientPrivilege, UndefinedTable
 from sqlalchemy import Engine
 from sqlalchemy.exc import DBAPIError, OperationalError
+from starlette.responses import Response
 
 from holdfast.console.config import with_login
+from holdfast.console.repeats import Repeats
 from infra.postgres.engine import create_database_engine
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
 from workers.query.operators.logins import SessionLogin, read_session_login
@@ -58,6 +60,13 @@ class LoginRefused(Exception):
         self.status = status
 
 
+class Answer(NamedTuple):
+    """The response to a form, and the notice that it has left for the next page."""
+
+    response: Response
+    notice: str
+
+
 @dataclass(slots=True, eq=False)
 class Session:
     """An operator who is logged in. Times are monotonic."""
@@ -73,6 +82,7 @@ class Session:
     is_notice_a_warning: bool = False
     # Actions that were shown for confirmation, by a random id.
     unconfirmed: dict[str, object] = field(default_factory=dict)
+    repeats: Repeats[Answer] = field(default_factory=Repeats, repr=False)
 
     def notify(self, text: str, *, is_warning: bool = False) -> None:
         """Report an action's result on the next page. A warning must not look like a plain success."""

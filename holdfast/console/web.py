@@ -3,8 +3,10 @@
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import date
+from functools import partial
 from http import HTTPStatus
 from typing import Final, Self, TypeVar
 from urllib.parse import parse_qsl
@@ -22,10 +24,11 @@ from accounting.actions.fields import FileLimit, RawFile
 from accounting.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
+from holdfast.console.forms.catalogue import FORMS
 from holdfast.console.identities import UnknownIdentity, read_identities
 from holdfast.console.multipart import is_multipart, parse_multipart
 from holdfast.console.readings import Readings
-from holdfast.console.sessions import Session, Sessions
+from holdfast.console.sessions import Answer, Session, Sessions
 from holdfast.console.takes import Takes
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
@@ -78,7 +81,22 @@ _TEMPLATES: Final = Environment(
     auto_reload=False,
 )
 _TEMPLATES.filters.update({function.__name__: function for function in _FILTERS})
-_TEMPLATES.globals.update(url=formats.url, link_to=formats.link_to, NEEDS_THE_KEY=NEEDS_THE_KEY)
+# The request that is being rendered. Imported macros do not see a template's variables.
+_VISIT: Final[ContextVar["Visit | None"]] = ContextVar("visit")
+
+
+def _may_use(form: str) -> bool:
+    visit = _VISIT.get()
+    return visit is not None and visit.may_use(form)
+
+
+_TEMPLATES.globals.update(
+    url=formats.url,
+    link_to=formats.link_to,
+    may_use=_may_use,
+    new_token=secrets.token_urlsafe,
+    NEEDS_THE_KEY=NEEDS_THE_KEY,
+)
 
 
 class Console:
@@ -144,6 +162,10 @@ class Call:
             log.warning("console_identity_refused", address=self.address)
             raise PageError(str(error), HTTPStatus.FORBIDDEN) from None
 
+    def link(self, **changes: str | None) -> str:
+        """Link to this page with some parameters changed."""
+        return formats.url(self.request.url.path, **{**self.query, **changes})
+
     def cookie(self, name: str) -> str:
         return self.request.cookies.get(self.console.cookie_name(name), "")
 
@@ -172,6 +194,7 @@ class Call:
 
     def render(self, template: str, status: HTTPStatus = HTTPStatus.OK, /, **values: object) -> Response:
         visit = self if isinstance(self, Visit) else None
+        _VISIT.set(visit)
         return HTMLResponse(_TEMPLATES.get_template(f"{template}.html").render(visit=visit, **values), status)
 
 
@@ -196,9 +219,9 @@ class Visit(Call):
         operator.has_encryption_key = False
         return operator
 
-    def link(self, **changes: str | None) -> str:
-        """Link to this page with some parameters changed."""
-        return formats.url(self.request.url.path, **{**self.query, **changes})
+    def may_use(self, form: str) -> bool:
+        """Whether this operator may submit the form with this name."""
+        return self.operator.is_enforced and FORMS[form].kind.policy.may_request(self.operator.roles)
 
     def require_enforced_logins(self) -> None:
         """Refuse changes until operators are identified by database login; dual control depends on that."""
@@ -218,15 +241,24 @@ def redirect(location: str) -> Response:
 
 
 def page(
-    path: str, handle: Callable[[Visit], Response], method: str = "GET", *, file_limit: _LimitOf | None = None
+    path: str,
+    handle: Callable[[Visit], Response],
+    method: str = "GET",
+    *,
+    file_limit: _LimitOf | None = None,
+    form_at: Callable[[Call], str] | None = None,
 ) -> Route:
-    """Route a page that needs a login, and a CSRF token if it is a form; `file_limit` allows a file."""
+    """
+    Route a page that needs a login, and a CSRF token if it is a form; `file_limit` allows a file.
+
+    `form_at` gives the page that has the form, to which an operator whose session has ended returns. A form
+    with a `token`, which is new each time that it is shown, is handled once however often it is sent.
+    """
 
     def authenticate(call: Call) -> Response:
         resumed = call.console.sessions.resume(call.cookie("session"), call.bound_login())
         if resumed is None:
-            back = formats.url(call.request.url.path, **call.query) if method == "GET" else "/"
-            return redirect(formats.url("/login", next=None if back == "/" else back))
+            return _ask_to_log_in(call, form_at)
         session, operator = resumed
         visit = Visit(
             console=call.console,
@@ -239,9 +271,32 @@ def page(
         )
         if method == "POST":
             visit.require_token(visit.session.csrf)
-        return _showing_errors(handle, visit)
+        return _showing_errors(partial(_handle_once, handle) if "token" in call.form else handle, visit)
 
     return public_page(path, authenticate, method, file_limit=file_limit)
+
+
+def _ask_to_log_in(call: Call, form_at: Callable[[Call], str] | None) -> Response:
+    is_form = call.request.method == "POST"
+    back = call.link()
+    if is_form:
+        back = form_at(call) if form_at else "/"
+    is_dropped = is_form and call.request.url.path != "/logout"
+    return redirect(formats.url("/login", next=None if back == "/" else back, dropped=is_dropped or None))
+
+
+def _handle_once(handle: Callable[[Visit], Response], visit: Visit) -> Response:
+    session = visit.session
+
+    def answer_first() -> Answer:
+        response = handle(visit)
+        return Answer(response, session.notice)
+
+    answer, is_repeat = session.repeats.answer(visit.link(), visit.form, answer_first)
+    # A notice that a page has shown may be out of date, so it must not look like a new success.
+    if is_repeat and answer.notice and session.notice != answer.notice:
+        session.notify(f"You had already sent this, so it was not repeated. {answer.notice}", is_warning=True)
+    return answer.response
 
 
 def public_page(
@@ -265,7 +320,8 @@ def public_page(
 
 
 def show_error(call: Call, error: PageError) -> Response:
-    return call.render("error", error.status, status=error.status, message=str(error))
+    title = "Not possible now" if error.status is HTTPStatus.CONFLICT else error.status.phrase.capitalize()
+    return call.render("error", error.status, title=title, message=str(error))
 
 
 def _showing_errors(handle: Callable[[_Call], Response], call: _Call) -> Response:

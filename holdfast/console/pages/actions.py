@@ -23,7 +23,7 @@ from holdfast.console.forms.fields import Field, FieldKind, Values, build_comman
 from holdfast.console.forms.subjects import page_about, read_subject
 from holdfast.console.pages.approvals import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
-from holdfast.console.web import PageError, Visit, page, redirect
+from holdfast.console.web import Call, PageError, Visit, page, redirect
 from holdfast.rendering import render
 from infra.postgres.states import ProposalState
 from workers.query.operators.proposal_lists import BATCH
@@ -188,6 +188,7 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
         approval=_EITHER_CALL if _may_approve(command) else _APPROVALS.get(command.policy.approval, _ALONE),
         needs_password=_may_approve(command),
         change=filled.link(draft=token),
+        back=filled.link(),
     )
 
 
@@ -257,6 +258,6 @@ def _file_limit(request: Request) -> FileLimit | None:
 
 ROUTES: Final = (
     page("/actions/{name}", show_form),
-    page("/actions/{name}", review, "POST", file_limit=_file_limit),
-    page("/confirm", confirm, "POST"),
+    page("/actions/{name}", review, "POST", file_limit=_file_limit, form_at=Call.link),
+    page("/confirm", confirm, "POST", form_at=lambda call: call.form.get("back", "/")),
 )

@@ -26,7 +26,7 @@ from holdfast.console.changes import as_pairs, describe_action
 from holdfast.console.downloads import Download
 from holdfast.console.formats import capitalized, link_to
 from holdfast.console.sessions import LoginRefused
-from holdfast.console.web import PageError, Visit, page, redirect
+from holdfast.console.web import Call, PageError, Visit, page, redirect
 from infra.postgres.states import ProposalState
 from workers.query.operators.activity import find_proposals, has_logged_action
 from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
@@ -200,12 +200,16 @@ def reject(visit: Visit) -> Response:
     return redirect(link_to("proposal", None, str(number)))
 
 
+def _link_to_proposal(call: Call) -> str:
+    return link_to("proposal", None, call.query.get("id", ""))
+
+
 ROUTES: Final = (
     page("/approvals", show_proposals),
     page("/proposal", show_proposal),
     page("/proposal/list.csv", download_list),
-    page("/proposal/approve", approve, "POST"),
-    page("/proposal/account", check_account, "POST"),
-    page("/proposal/entries", show_entries, "POST"),
-    page("/proposal/reject", reject, "POST"),
+    page("/proposal/approve", approve, "POST", form_at=_link_to_proposal),
+    page("/proposal/account", check_account, "POST", form_at=_link_to_proposal),
+    page("/proposal/entries", show_entries, "POST", form_at=_link_to_proposal),
+    page("/proposal/reject", reject, "POST", form_at=_link_to_proposal),
 )

@@ -23,6 +23,7 @@ def show_login(call: Call, refusal: LoginRefused | None = None) -> Response:
         problem=str(refusal or ""),
         login=call.bound_login() or call.form.get("login", ""),
         next=call.query.get("next"),
+        dropped=call.query.get("dropped"),
     )
     call.console.set_cookie(response, "login", token)
     return response
@@ -37,6 +38,8 @@ def log_in(call: Call) -> Response:
         session = call.console.sessions.begin(login, password, call.address)
     except LoginRefused as refusal:
         return show_login(call, refusal)
+    if call.query.get("dropped"):
+        session.notify("Your session had ended, so your last form was not executed.", is_warning=True)
     wanted = call.query.get("next", "")
     response = redirect(wanted if _LOCAL_PATH.fullmatch(wanted) else "/")
     call.console.set_cookie(response, "session", session.token)

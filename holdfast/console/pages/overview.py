@@ -1,6 +1,6 @@
 """The console's overview page, and the list of cases behind each item of its to-do list."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Final
@@ -19,6 +19,7 @@ from workers.query.monitoring.overview import (
     find_bank_checks,
     read_totals,
 )
+from workers.query.operators.resolvable_transfers import find_resolvable
 from workers.query.operators.tasks import (
     COUNT_AT_MOST,
     LONGEST_WEEKEND_DAYS,
@@ -27,6 +28,7 @@ from workers.query.operators.tasks import (
     find_cases,
     find_tasks,
 )
+from workers.query.trace.reasons import explain
 
 # Without the exporter only the metrics stop, and not every installation collects them.
 _REQUIRED_PROCESSES: Final = [
@@ -264,10 +266,15 @@ def show_cases(visit: Visit) -> Response:
         raise PageError.not_found("such list")
     with visit.reading() as connection:
         cases = find_cases(connection, kind, _overdue(visit), visit.query.get("after"))
-    if kind is TaskKind.FAILED_AUDIT:
-        titled = [{**case, "detail": _describe_check(case["detail"])} for case in cases.items]
-        cases = replace(cases, items=titled)
-    return visit.render("cases", wording=_WORDINGS[kind], cases=cases)
+        too_early: set[str] = set()
+        if kind is TaskKind.UNKNOWN_TRANSFERS:
+            ids = {case["id"] for case in cases.items}
+            unknown_seconds = visit.console.settings.end_unknown_after_seconds
+            too_early = ids - find_resolvable(connection, ids, unknown_seconds=unknown_seconds)
+    if kind in _DETAILS:
+        described = [{**case, "detail": _DETAILS[kind](case["detail"])} for case in cases.items]
+        cases = replace(cases, items=described)
+    return visit.render("cases", wording=_WORDINGS[kind], cases=cases, too_early=too_early)
 
 
 def _describe_check(name: str) -> str:
@@ -275,4 +282,15 @@ def _describe_check(name: str) -> str:
     return next((f"Does not hold: {check.title}" for check in CHECKS if check.name == name), name)
 
 
+def _explain_last_code(detail: str) -> str:
+    subject, colon, code = detail.rpartition(": ")
+    return f"{subject}{colon}{explain(code)}"
+
+
+# The kinds of case whose detail has a stored name or code.
+_DETAILS: Final[Mapping[TaskKind, Callable[[str], str]]] = {
+    TaskKind.FAILED_AUDIT: _describe_check,
+    TaskKind.FAILED_REFUNDS: _explain_last_code,
+    TaskKind.BANK_FILES: _explain_last_code,
+}
 ROUTES: Final = (page("/", show_overview), page("/todo", show_cases))

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from typing import Final
 
+from sqlalchemy import Connection
 from starlette.responses import Response
 
 from holdfast.console.formats import label, words
@@ -11,6 +12,7 @@ from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.payout.withdrawals.facts import read_warning_facts
 from workers.query.listing.lists import ListFilter
+from workers.query.operators.resolvable_transfers import find_resolvable
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
 from workers.query.records.kept import find_kept
 from workers.query.records.order_details import OrderDetails, read_order_details
@@ -34,7 +36,10 @@ def show_order(visit: Visit) -> Response:
             [history.status] if isinstance(history.status, OrderStatus) and details and details.cases else []
         )
         kept = find_kept(connection, with_cases)
-    return _show_history(visit, "order", history, details=details, refunds=refunds, kept=kept)
+        resolvable = _find_resolvable(visit, connection, history)
+    return _show_history(
+        visit, "order", history, resolvable=resolvable, details=details, refunds=refunds, kept=kept
+    )
 
 
 def show_withdrawal(visit: Visit) -> Response:
@@ -46,7 +51,13 @@ def show_withdrawal(visit: Visit) -> Response:
         warnings = []
         if isinstance(status, WithdrawalStatus) and status.warnings is not None:
             warnings = read_warning_facts(connection, shop, id_, SellerId(status.seller_id))
-    return _show_history(visit, "withdrawal", history, warnings=warnings)
+        resolvable = _find_resolvable(visit, connection, history)
+    return _show_history(visit, "withdrawal", history, warnings=warnings, resolvable=resolvable)
+
+
+def _find_resolvable(visit: Visit, connection: Connection, history: History) -> set[str]:
+    unknown_seconds = visit.console.settings.end_unknown_after_seconds
+    return find_resolvable(connection, history.whereabouts, unknown_seconds=unknown_seconds)
 
 
 def show_shop_payout(visit: Visit) -> Response:

@@ -13,7 +13,14 @@ from workers.query.records.orders import RECENT_ORDERS
 from workers.query.trace.search import MAX_HITS, search
 
 _MAX_SEARCH_CHARACTERS: Final = 200
-_AMOUNT: Final = re.compile(r"(?:([A-Z]{3})\s*)?[+-]?([0-9][0-9.,]*)\s*([A-Z]{3})?", re.IGNORECASE)
+_CURRENCY: Final = "[A-Z]{3}|[€£$¥]"
+_AMOUNT: Final = re.compile(
+    rf"[+-]?(?:({_CURRENCY})\s*)?[+-]?([0-9][0-9.,]*)\s*({_CURRENCY})?", re.IGNORECASE
+)
+# A space or an apostrophe between thousands: 1 234,50 or 1'234.50.
+_GAP: Final = re.compile(r"(?<=[0-9])[\s'](?=[0-9]{3}(?![0-9]))")
+# Many currencies share the other symbols, so those stand for any.
+_SYMBOLS: Final = {"€": "EUR", "£": "GBP", "$": None, "¥": None}
 # Either sign may separate the thousands, and the other the decimals: 1,234.50 or 1.234,50.
 _NOTATIONS: Final = tuple(
     (re.compile(rf"([0-9]+|[1-9][0-9]{{0,2}}([{group}][0-9]{{3}})+)([{point}][0-9]+)?"), group, point)
@@ -33,11 +40,12 @@ def show_search(visit: Visit) -> Response:
 
 
 def _as_amounts(wanted: str) -> dict[str, int]:
-    """Parse search text such as `1,234.50 EUR` as minor units by currency; in all, if it names none."""
-    found = _AMOUNT.fullmatch(wanted)
+    """Parse search text such as `1,234.50 EUR` or `12,50 €` as minor units by currency; in all by default."""
+    found = _AMOUNT.fullmatch(_GAP.sub("", wanted))
     if found is None:
         return {}
-    code = found[1] or found[3]
+    written = found[1] or found[3]
+    code = _SYMBOLS.get(written, written)
     typed = found[2]
     numbers = (typed.replace(a, "").replace(b, ".") for form, a, b in _NOTATIONS if form.fullmatch(typed))
     number = next(numbers, "")

@@ -60,6 +60,10 @@ def show_seller(visit: Visit) -> Response:
         # A cooling-off is shown with the withdrawal that it delays.
         status = read_seller_status(connection, shop, seller, now=now, cooling_off=timedelta(0))
         has_holds = any(balance.held or balance.unpaid for balance in balances)
+        has_money = has_holds or any(
+            balance.withdrawable or balance.held_back or balance.in_payout or balance.owed
+            for balance in balances
+        )
         held_sales = {
             balance.currency: sum_held_sales(connection, shop, seller, balance.currency)
             for balance in balances
@@ -74,6 +78,7 @@ def show_seller(visit: Visit) -> Response:
             balances=balances,
             held_sales=held_sales,
             freeze=freeze,
+            may_be_erased=not (profile.erased_at or freeze or has_money),
             verification=status.verification,
             needs_passkey=profile.passkey_set_at is not None or requires_passkey(connection, shop),
             verdict=find_verdict(connection, shop, seller),

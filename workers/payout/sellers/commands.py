@@ -114,7 +114,7 @@ class UnfreezeSeller(Command):
         unsent = filter(is_unsent, find_open_transfers(connection, self.shop, self.seller))
         return [
             *(
-                ("Waits", f"{describe_transfer(transfer)}: {transfer.reason}")
+                ("Waits", f"{describe_transfer(transfer)}: {str(transfer.reason).replace('_', ' ')}")
                 for transfer in unsent
                 if transfer.reason
             ),

@@ -122,6 +122,11 @@ _BY_NAME: Final = (
     # A report can arrive before its provider is registered.
     f"""{_settlements("settlement id")} FROM settlements
         WHERE settlement_id {_IS_NAME} AND coalesce(lower(provider) = :owner, true)""",
+    *(
+        f"""SELECT 'file', '', {column}, 'file id' FROM connector.{table}
+            WHERE {column} {_IS_NAME} AND CAST(:owner AS text) IS NULL"""
+        for table, column in (("payment_files", "message_id"), ("received_files", "file"))
+    ),
 )
 _BY_REFERENCE: Final = (
     "SELECT 'shop', '', shop_id, 'shop id' FROM shops WHERE shop_id = lower(:text)",
@@ -180,6 +185,7 @@ def _starts(column: str, owner: str = "shop_id") -> str:
     return f"starts_with(lower({column}), lower(:name)) AND coalesce(lower({owner}) = :owner, true)"
 
 
+_STARTS_A_FILE: Final = _starts("message_id", owner="''")
 _BY_START: Final = (
     f"SELECT 'shop', '', shop_id, '{_START}' FROM shops WHERE {_starts('shop_id')} ORDER BY 3",
     f"SELECT 'seller', shop_id, seller_id, '{_START}' FROM sellers WHERE {_starts('seller_id')} ORDER BY 3",
@@ -187,6 +193,10 @@ _BY_START: Final = (
         ORDER BY received_at DESC""",
     f"""{_withdrawals(_START)} FROM withdrawals WHERE {_IS_RECENT} AND {_starts("withdrawal_id")}
         ORDER BY reserved_at DESC""",
+    f"""{_orders("start of the buyer")} FROM payments WHERE received_at >= :since AND {_starts("buyer_id")}
+        ORDER BY received_at DESC""",
+    f"""SELECT 'file', '', message_id, '{_START}' FROM connector.payment_files
+        WHERE created_at >= :since AND {_STARTS_A_FILE} ORDER BY created_at DESC""",
     f"""SELECT 'order', shop_id, order_id, 'start of a refund id', amount_minor, currency, requested_at
         FROM refunds WHERE requested_at >= :since AND {_starts("refund_id")} ORDER BY requested_at DESC""",
     f"""SELECT 'order', shop_id, order_id, 'start of a dispute id' FROM disputes

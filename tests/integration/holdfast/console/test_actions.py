@@ -29,7 +29,7 @@ def test_an_amount_is_typed_in_major_units_shown_and_booked_once(office, ada):
     done = ada.submit("/confirm", token=token, amount="99")
     assert done.url.path == "/seller"
     assert "Done: clawed back 10.50 EUR" in text_of(done)
-    assert ada.submit("/confirm", token=token).status_code == 409
+    assert ada.submit("/confirm", token=token, amount="98").status_code == 409
     assert clawbacks(office, "once") == [(1_050, "ada", None)]
 
 

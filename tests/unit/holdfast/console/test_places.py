@@ -1,0 +1,15 @@
+"""Every place and every stop has its words."""
+
+from holdfast.console.labels import LABELS
+from workers.payout.gate.decisions import GateReason
+from workers.query.records.whereabouts import Place
+from workers.query.trace.places import PLACES, STOPS
+
+
+def test_every_place_has_a_badge_and_a_sentence():
+    assert LABELS["place"].keys() == set(Place)
+    assert PLACES.keys() == set(Place)
+
+
+def test_every_reason_of_the_gate_is_explained():
+    assert STOPS.keys() == {None, *GateReason}
