@@ -209,7 +209,7 @@ def pages_of(books):
         "shops": "/shops",
         "shop": "/shop?id=lantern",
         "reports": "/reports",
-        "month": f"/reports/month?month={books.day:%Y-%m}",
+        "month": f"/reports/month?month={books.day[:7]}",
     }
 
 
