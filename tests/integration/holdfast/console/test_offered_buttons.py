@@ -12,6 +12,8 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.shops import HandlerShop
 
 SNAKE_CASE = re.compile(r"\b[a-zA-Z]+_[a-z_]+\b")
+# Commands, messages, details for developers, and the keys under which accountants map a month's postings.
+VERBATIM = re.compile(r'<(code|pre|details|small(?= class="key"))\b.*?</\1>', re.DOTALL)
 
 
 def offered(browser, path):
@@ -88,6 +90,5 @@ def test_refusal_has_its_reason_in_words(ada):
 
 def test_no_page_shows_a_stored_name(office, ada):
     for name, path in pages_of(office.books).items():
-        # Commands, messages and the details for developers are shown as they are.
-        prose = re.sub(r"<(code|pre|details)\b.*?</\1>", "", ada.get(path).text, flags=re.DOTALL)
+        prose = VERBATIM.sub("", ada.get(path).text)
         assert SNAKE_CASE.findall(re.sub(r"<[^>]*>", " ", prose)) == [], name
