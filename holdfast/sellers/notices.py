@@ -1,7 +1,8 @@
 """
 Why a seller is not paid, and what they can do next: the notices on the page's first screen.
 
-A held order has its own row there, with what it waits for. A silent freeze has no notice.
+A held order has its own row there, with what it waits for. Frozen orders are also named above all notices,
+because the seller may be about to ship one. A silent freeze of the seller has no notice.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -134,7 +135,8 @@ def show_notices(visit: Visit) -> Response:
         {"cause": notice.cause, "step": notice.step, "detail": notice.detail, **notice.values}
         for notice in notices
     ]
-    return json_response({"items": items})
+    frozen_orders = store.find_frozen_orders(visit.connection, link)
+    return json_response({"items": items, "frozen_orders": frozen_orders._asdict()})
 
 
 def _about_password(visit: Visit, enrolment: store.Enrolment | None) -> Iterator[Notice]:
@@ -184,7 +186,7 @@ def _about_payouts(visit: Visit, usable: Sequence[DestinationStatus]) -> Iterato
     for row, payout in zip(rows, describe_payouts(visit, rows), strict=True):
         state = payout["state"]
         currency = payout["currency"]
-        values = {name: payout[name] for name in ("id", "amount", "currency", "digits", "until")}
+        values = {name: payout[name] for name in ("id", "amount", "missing", "currency", "digits", "until")}
         if state in _OF_WAITING_PAYOUTS:
             notices.setdefault((currency, state), Notice(_OF_WAITING_PAYOUTS[state], Step.PAYOUT, values))
         elif state in _OF_UNDONE_PAYOUTS:

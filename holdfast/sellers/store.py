@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from sqlalchemy import (
@@ -28,7 +29,7 @@ from infra.postgres.tables import (
     withdrawals,
 )
 from ledger.postings import RELEASES
-from ledger.states import Purpose, TransferState, WithdrawalState
+from ledger.states import HoldState, Purpose, TransferState, WithdrawalState
 from workers.payout.links.store import LiveLink
 from workers.query.listing.paging import Page, plan_for_pages, read_page
 from workers.query.sellers.held_sales import HELD_SALE_COLUMNS
@@ -37,6 +38,9 @@ from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of, of_or
 _PAGE_SIZE: Final = 20
 # Notices are looked for among this many of a seller's latest payouts.
 _RECENT_PAYOUTS: Final = 100
+_NAMED_FROZEN_ORDERS: Final = 10
+# As text, so that the partial indexes apply.
+_IS_FROZEN: Final = text(f"holds.state = '{HoldState.FROZEN}'")
 _UNDONE: Final = (TransferState.FAILED.value, TransferState.RETURNED.value)
 
 
@@ -112,11 +116,20 @@ def has_waiting_change(connection: Connection, link: LiveLink) -> bool:
     return bool(connection.scalar(select(waiting.exists())))
 
 
+class HoldList(Enum):
+    """The lists of open holds. A frozen hold is also in one of the other two."""
+
+    PAID = auto()
+    UNPAID = auto()
+    FROZEN = auto()
+
+
 def find_holds(
-    connection: Connection, link: LiveLink, currency: str, after: str | None, *, unpaid: bool
+    connection: Connection, link: LiveLink, currency: str, after: str | None, *, among: HoldList
 ) -> Page[RowMapping]:
-    """Return a page of the open holds of paid orders, or of unpaid ones, the earliest release first."""
+    """Return a page of open holds, the earliest release first."""
     h = holds.c
+    is_listed = _IS_FROZEN if among is HoldList.FROZEN else IS_UNPAID.is_(among is HoldList.UNPAID)
     query = select(
         h.release_at,
         h.hold_id,
@@ -124,13 +137,42 @@ def find_holds(
         *HELD_SALE_COLUMNS,
         h.starts_at_funding,
         of_order("p.provider IS NOT NULL").label("is_card"),
-    ).where(is_open_hold_of(link.shop_id, link.seller_id, currency), IS_UNPAID.is_(unpaid))
+    ).where(is_open_hold_of(link.shop_id, link.seller_id, currency), is_listed)
     return read_page(connection, query, ("release_at", "hold_id"), after, size=_PAGE_SIZE)
 
 
+class FrozenOrders(NamedTuple):
+    """The ids of the newest frozen orders, and how many older ones there are."""
+
+    order_ids: list[str]
+    more: int
+
+
+def find_frozen_orders(connection: Connection, link: LiveLink) -> FrozenOrders:
+    """Return the seller's frozen orders in all currencies, paid or not."""
+    h = holds.c
+    frozen = (
+        select(h.order_id, h.held_at)
+        .where(h.shop_id == link.shop_id, h.seller_id == link.seller_id, _IS_FROZEN)
+        .cte()
+        # Otherwise the order may come from the index of all the seller's holds.
+        .prefix_with("MATERIALIZED")
+    )
+    query = select(frozen.c.order_id, func.count().over().label("total"))
+    newest_first = query.order_by(frozen.c.held_at.desc(), frozen.c.order_id)
+    rows = connection.execute(newest_first.limit(_NAMED_FROZEN_ORDERS)).all()
+    total = rows[0].total if rows else 0
+    return FrozenOrders([row.order_id for row in rows], more=total - len(rows))
+
+
 def _select_withdrawals(link: LiveLink) -> Select[Any]:
+    """Select withdrawals; `missing_minor` is what a returned one lacks, and nobody has made good."""
     w = withdrawals.c
     d = destinations.c
+    returned = transfers.alias("returned").c
+    missing_minor = select(w.amount_minor - returned.returned_minor - returned.made_good_minor).where(
+        returned.payout_id == w.payout_id
+    )
     same_account = and_(
         d.shop_id == w.shop_id, d.seller_id == w.seller_id, d.destination_id == w.destination_id
     )
@@ -138,6 +180,7 @@ def _select_withdrawals(link: LiveLink) -> Select[Any]:
         select(
             w.reserved_at, w.payout_id, w.withdrawal_id, w.requested_at, w.currency, w.schedule_id, d.masked
         )
+        .add_columns(func.coalesce(missing_minor.scalar_subquery(), 0).label("missing_minor"))
         .select_from(withdrawals.outerjoin(destinations, same_account))
         .where(w.shop_id == link.shop_id, w.seller_id == link.seller_id)
     )

@@ -37,7 +37,7 @@ from workers.payout.links.store import LiveLink
 from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
 from workers.payout.passwords.reset_request_store import find_latest
 from workers.payout.schedules.decisions import Schedule
-from workers.payout.schedules.store import find_scheduling_shops, list_schedules
+from workers.payout.schedules.store import find_active, find_scheduling_shops, list_schedules
 from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
 from workers.payout.withdrawals.limit_store import read_available
@@ -52,7 +52,7 @@ from workers.query.records.status import (
     find_order_statuses,
     find_withdrawal_statuses,
 )
-from workers.query.sellers.balances import break_down
+from workers.query.sellers.balances import break_down, zero_balance
 from workers.query.sellers.held_sales import read_held_sale, sum_held_sales
 from workers.query.sellers.sales import sum_first_sales
 from workers.query.sellers.seller_profile import Span, export_statement, read_statement_page
@@ -226,6 +226,10 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
         SellerCurrency(shop, seller, balance.currency): balance
         for balance in read_seller_balances(visit.connection, shop, {seller})
     }
+    # A shop can set a schedule before the first sale, and the page reaches it through its currency's balance.
+    for schedule in find_active(visit.connection, shop, seller):
+        key = SellerCurrency(shop, seller, schedule.currency)
+        balances.setdefault(key, zero_balance(seller, schedule.currency))
     conditions = find_conditions(visit.connection, list(balances), now=visit.now)
     for key, balance in balances.items():
         yield {
@@ -295,14 +299,13 @@ def _find_run_wait(visit: Visit, schedule: Schedule) -> RunWait | None:
 
 
 def show_holds(visit: Visit) -> Response:
-    """Show a page of what is held for paid orders, or for `unpaid` ones, and when each part becomes free."""
-    page = store.find_holds(
-        visit.connection,
-        visit.link,
-        visit.currency(),
-        visit.query.get("after"),
-        unpaid="unpaid" in visit.query,
-    )
+    """Show a page of what is held for paid, `unpaid` or `frozen` orders, and when each part becomes free."""
+    if "frozen" in visit.query:
+        among = store.HoldList.FROZEN
+    else:
+        among = store.HoldList.UNPAID if "unpaid" in visit.query else store.HoldList.PAID
+    after = visit.query.get("after")
+    page = store.find_holds(visit.connection, visit.link, visit.currency(), after, among=among)
     orders = find_order_statuses(
         visit.connection, [(visit.link.shop_id, row["order_id"]) for row in page.items]
     )
@@ -375,6 +378,7 @@ def _describe_payout(row: RowMapping, status: WithdrawalStatus) -> Document:
     return {
         "id": row["withdrawal_id"],
         "amount": status.amount_minor,
+        "missing": row["missing_minor"],
         "currency": status.currency,
         "digits": CURRENCY_DIGITS[status.currency],
         "account": row["masked"],

@@ -30,6 +30,7 @@ from tests.workflow_support.seller_page import RETURN_URL, visitor
 from tests.workflow_support.system import sql
 
 CLOSED = "d-closed"
+RETURNING = "d-returning"
 
 
 @pytest.fixture(scope="module")
@@ -40,8 +41,8 @@ def shop(page):
 @pytest.fixture(scope="module")
 def funded_sellers(system, shop):
     """Enrolled sellers with 100.00 EUR each, who share one protection period."""
-    sellers = [fresh("s") for _ in range(6)]
-    for seller, account in zip(sellers, [*["d-1"] * 5, CLOSED], strict=True):
+    sellers = [fresh("s") for _ in range(7)]
+    for seller, account in zip(sellers, [*["d-1"] * 5, CLOSED, RETURNING], strict=True):
         shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=account))
     system.buyers_pay(*(sell(shop, seller, 10_000) for seller in sellers))
     for seller in sellers:
@@ -351,6 +352,43 @@ def test_seller_with_a_closed_account_replaces_it_and_is_paid(open_tab, system, 
     phone.check("54-account-replaced")
     withdraw_and_be_paid(phone, "100", PASSWORD)
     assert withdrawals_of(system, seller) == [(10_000, "accepted")] * 2
+
+
+def set_schedule(shop, seller, schedule_id, currency):
+    terms = {"schedule_id": schedule_id, "seller_id": seller, "destination_id": "d-1", "currency": currency}
+    event_id, data = shop.seals(terms | {"interval": "daily"}, password=PASSWORD)
+    shop.send_event("seller.schedule_set", data, event_id=event_id)
+    shop.wait_for_event("seller.accepted", event_id=event_id)
+
+
+def test_stopping_ends_a_schedule_that_was_changed_after_the_screen_was_opened(open_tab, page, shop):
+    seller = fresh("s")
+    shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller))
+    sell(shop, seller, 10_000)
+    set_schedule(shop, seller, "shown", "EUR")
+    set_schedule(shop, seller, "dollars", "USD")
+    phone = Phone(open_tab, page.url, page.a_link(shop, seller))
+    phone.sees("balance.available")
+    phone.open("/schedule?currency=EUR", "schedule.title")
+    set_schedule(shop, seller, "changed", "EUR")
+    phone.control("schedule.stop").click()
+    phone.sees("schedule.none")
+    stopped = "Automatic payouts in EUR have stopped. Those in USD go on."
+    expect(phone.tab.locator(".notice.good")).to_have_text(stopped)
+    shop.wait_for_event("seller.schedule_ended", seller_id=seller, schedule_id="changed", reason="cancelled")
+    phone.check("55-schedule-stopped")
+
+
+@pytest.mark.release
+def test_confirmation_disappears_when_its_payout_comes_back(open_tab, system, page, shop, funded_sellers):
+    system.bank_behaves("return_after_settling", destination=RETURNING, reason="AC06", delay_seconds=3)
+    phone = Phone(open_tab, page.url, page.a_link(shop, funded_sellers[6]))
+    phone.follow("withdraw.title")
+    review(phone, "20")
+    confirm(phone, PASSWORD)
+    phone.sees("withdraw.done")
+    phone.sees("state.returned")
+    expect(phone.tab.locator(".notice.good")).to_have_count(0)
 
 
 def test_request_encrypted_for_one_seller_is_refused_with_anothers_link(system, page, shop, funded_sellers):

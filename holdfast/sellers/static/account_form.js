@@ -13,7 +13,7 @@ import {
   requireLatin,
 } from "./account_numbers.js";
 import { form, radios, Refusal, selectField, textField } from "./forms.js";
-import { facts, h, hint, section } from "./parts.js";
+import { facts, h, hint, notice, section } from "./parts.js";
 import { read } from "./session.js";
 import { t, wordLocale } from "./words.js";
 
@@ -220,6 +220,16 @@ function describeDestination(destination, reach) {
   );
 }
 
+/** The page knows only the ends of the seller's accounts. Adding one again is how its details are corrected. */
+function repeatNotice({ iban, country, account_number }, { accounts }) {
+  const number = iban ?? `${country} ${account_number}`;
+  const known = accounts.find(({ masked }) => {
+    const [start, end] = masked.split("…");
+    return end && number.startsWith(start) && number.endsWith(end);
+  });
+  return known && notice("warn", t("accounts.repeated", { account: known.masked }));
+}
+
 /**
  * Return both steps. The second shows the account above `content`, and its button `label` calls `submit` with
  * the destination and its fields. A `Refusal` at one of those fields leads back to the first step.
@@ -232,7 +242,8 @@ export async function accountForm(overview, { content, label, submit }) {
   let destination;
   function review() {
     destination = account.read();
-    shown.replaceChildren(section(t("account.check"), describeDestination(destination, reach)));
+    const summary = [repeatNotice(destination, overview), describeDestination(destination, reach)];
+    shown.replaceChildren(section(t("account.check"), summary));
     [first.hidden, second.hidden] = [true, false];
     scrollTo(0, 0);
     shown.focus({ preventScroll: true });

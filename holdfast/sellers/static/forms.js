@@ -1,8 +1,8 @@
 // Forms and their fields. Password fields have no `name`, so that no browser could submit one by itself.
 
-import { accountName, h, icon, notice } from "./parts.js";
+import { distinctAccountName, h, hasLookAlike, icon, notice } from "./parts.js";
 import { CallFailed } from "./session.js";
-import { t } from "./words.js";
+import { moment, t } from "./words.js";
 
 const PASSWORD_LENGTH = { min: 8, max: 128 };
 
@@ -132,7 +132,7 @@ export function accountChoice(overview, balance, wanted) {
   const accounts = usableAccounts(overview);
   const named = (id) => accounts.find((one) => one.id === id);
   const chosen = named(wanted) ?? named(balance.last_account_id) ?? (accounts.length === 1 && accounts[0]);
-  const choices = accounts.map((one) => [one.id, accountName(one.masked)]);
+  const choices = accounts.map((one) => [one.id, [distinctAccountName(one, overview), addedLine(one, overview)]]);
   const choice = radios(t("withdraw.to"), "options", choices, chosen.id);
   function read() {
     if (!choice.element.querySelector(":checked")) throw new Refusal(t("withdraw.choose"));
@@ -140,6 +140,10 @@ export function accountChoice(overview, balance, wanted) {
   }
   return { element: choice.element, read };
 }
+
+/** When an account was added, if nothing else tells it from another. */
+export const addedLine = (account, overview) =>
+  hasLookAlike(account, overview) && h("span.line.detail", {}, t("accounts.added", { date: moment(account.added_at) }));
 
 export const usableAccounts = ({ accounts }) =>
   accounts.filter((one) => !one.is_closed && !one.is_by_operators);

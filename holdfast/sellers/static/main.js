@@ -1,13 +1,14 @@
 // Starts the page, and shows the screen that the address names inside the common frame.
 //
-// A screen is an async function of the overview and the address's parameters. It returns `title` and `body`,
-// with either `tab` or `back`, and `refreshSeconds` if its figures change. Or it returns `redirect`.
+// A screen is an async function of the overview, the address's parameters, and the number of pages of its list
+// to show. It returns `title` and `body`, with either `tab` or `back`, `refreshSeconds` if its figures change, and
+// `hasFailed` if the request that led to it has come to nothing. Or it returns `redirect`.
 
 import { describeFailure } from "./forms.js";
 import { go, href, takeMessage } from "./navigation.js";
-import { emblem, h, hint, icon, returnLink } from "./parts.js";
+import { countPages, emblem, h, hint, icon, returnLink } from "./parts.js";
 import { addAccount, enrol, removeAccount, showAccounts } from "./screens/accounts.js";
-import { showBalance, showUnpaid } from "./screens/balance.js";
+import { showBalance, showFrozen, showUnpaid } from "./screens/balance.js";
 import { requestReset } from "./screens/forgot.js";
 import { replacePasskey, showPasskey } from "./screens/passkey.js";
 import { showPayout, showPayouts } from "./screens/payouts.js";
@@ -21,6 +22,7 @@ import { chooseLanguage, t } from "./words.js";
 const SCREENS = new Map([
   ["/", showBalance],
   ["/unpaid", showUnpaid],
+  ["/frozen", showFrozen],
   ["/withdraw", startWithdrawal],
   ["/withdraw/confirm", confirmWithdrawal],
   ["/payouts", showPayouts],
@@ -44,6 +46,8 @@ const TABS = [
   ["/statement", "list", "statement.title"],
   ["/settings", "sliders", "settings.title"],
 ];
+
+const PAGES_A_SECOND = 2;
 
 let turn = 0;
 let message = null;
@@ -85,16 +89,27 @@ function show(title, ...elements) {
 }
 
 /** Update the figures of the current screen without moving the reader. */
-function update(screen) {
+function update(screen, pages) {
   const old = document.querySelector("main");
-  if (old.querySelector("[data-paged], [aria-disabled]")) return;
+  const isAddingRows = countPages() !== pages || old.querySelector(".more:disabled");
+  if (isAddingRows || old.querySelector("[aria-disabled]")) return;
   const fresh = content(screen);
   if (fresh.textContent === old.textContent) return;
-  const focused = old.contains(document.activeElement) && document.activeElement.getAttribute("href");
+  fresh.dataset.pages = pages;
+  const focused = findFocusedIn(fresh, old);
   old.replaceWith(fresh);
-  [...fresh.querySelectorAll("a")]
-    .find((one) => one.getAttribute("href") === focused)
-    ?.focus({ preventScroll: true });
+  focused?.focus({ preventScroll: true });
+}
+
+/** Return the link or row of a fresh screen that takes the place of the one with the focus. */
+function findFocusedIn(fresh, old) {
+  const focused = document.activeElement;
+  if (!old.contains(focused)) return null;
+  const address = focused.getAttribute("href");
+  if (address) return [...fresh.querySelectorAll("a")].find((link) => link.getAttribute("href") === address);
+  const row = fresh.querySelectorAll("li")[[...old.querySelectorAll("li")].indexOf(focused.closest("li"))];
+  row?.setAttribute("tabindex", "-1");
+  return row?.querySelector("button") ?? row;
 }
 
 async function showFailure(error, mine) {
@@ -138,19 +153,22 @@ async function render(refreshSeconds = 0) {
     document.body.classList.add("loading");
   }
   const [path, query] = location.hash.slice(1).split("?");
+  const pages = refreshSeconds ? countPages() : 1;
   try {
     const overview = await read("overview");
     await chooseLanguage(overview.locale);
     const screen = await (SCREENS.get(path) ?? showBalance)(
       overview,
       Object.fromEntries(new URLSearchParams(query)),
+      pages,
     );
     if (mine !== turn) return;
     keep("link", { shop: overview.shop, locale: overview.locale });
     clearTimeout(expiryTimer);
     expiryTimer = setTimeout(() => render(), overview.seconds_left * 1000 + 500);
     if (screen.redirect) return go(screen.redirect, screen.message);
-    if (refreshSeconds) update(screen);
+    if (screen.hasFailed && message?.classList.contains("good")) message = null;
+    if (refreshSeconds) update(screen, pages);
     else
       show(
         `${screen.title} · ${overview.shop.name}`,
@@ -158,7 +176,8 @@ async function render(refreshSeconds = 0) {
         screen.tab && tabs(screen.tab),
         content(screen),
       );
-    if (screen.refreshSeconds) refreshIn(screen.refreshSeconds);
+    // A refresh reads each page, and a seller has only so many reads a minute.
+    if (screen.refreshSeconds) refreshIn(Math.max(screen.refreshSeconds, pages / PAGES_A_SECOND));
   } catch (error) {
     if (mine !== turn) return;
     if (refreshSeconds && error.status !== 401) refreshIn(refreshSeconds);

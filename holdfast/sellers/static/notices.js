@@ -2,7 +2,7 @@
 
 import { href } from "./navigation.js";
 import { button, h, notice, returnLink } from "./parts.js";
-import { moment, money, t } from "./words.js";
+import { moment, money, sentences, t } from "./words.js";
 
 // Each step's label and screen; `shop` leaves the page.
 const STEPS = {
@@ -19,6 +19,24 @@ const STEPS = {
 const GOOD_NEWS = ["not_enrolled", "reset_open", "reset_after_erasure", "payout_to_repeat"];
 const BAD_NEWS = /^(erased|locked.*|reset_(declined|lapsed)|account_closed|payout_(rejected|failed|returned))$/;
 
+/** Explain what a payout lacked when it came back, if anything. */
+export function describeMissing({ amount, missing, ...unit }) {
+  if (!missing) return null;
+  return t("payout.missing", { returned: money(amount - missing, unit), missing: money(missing, unit) });
+}
+
+/** Name the frozen orders of all currencies, paid or not, so that the seller ships none of them. */
+export function frozenOrdersNotice(frozen, { shop }) {
+  if (!frozen?.order_ids.length) return null;
+  const orders = frozen.order_ids.join(", ");
+  const text = sentences(
+    t("frozen_orders.warning", { shop: shop.name, orders }),
+    frozen.more > 0 && t("frozen_orders.more", { count: frozen.more }),
+  );
+  const next = button(t("frozen_orders.view"), href("/frozen"), "secondary");
+  return h("div.problem.warn", {}, notice("warn", text), next);
+}
+
 export function causeNotice({ cause, step, detail, id, ...given }, { shop }) {
   const values = {
     shop: shop.name,
@@ -26,8 +44,7 @@ export function causeNotice({ cause, step, detail, id, ...given }, { shop }) {
     amount: given.amount && money(given.amount, given),
     until: given.until && moment(given.until),
   };
-  const first = t(`notice.${cause}`, values);
-  const text = detail ? t("common.sentences", { first, second: t(detail, values) }) : first;
+  const text = sentences(t(`notice.${cause}`, values), describeMissing(given), detail && t(detail, values));
   const [key, path] = STEPS[step];
   const next = path
     ? button(t(key), href(path, step === "payout" ? { id } : { currency: given.currency }), "secondary")

@@ -97,6 +97,16 @@ export function facts(...pairs) {
   return h("dl.card.facts", {}, rows);
 }
 
+/** How many pages of its list the current screen shows. */
+export const countPages = () => Number(document.querySelector("main")?.dataset.pages ?? 1);
+
+/** Return a page together with those after it, `count` pages in all. */
+export async function withLaterPages(page, readAfter, count) {
+  if (count <= 1 || !page.next) return page;
+  const { items, next } = await readAfter(page.next);
+  return withLaterPages({ ...page, items: [...page.items, ...items], next }, readAfter, count - 1);
+}
+
 /** Rows for a page's items, and a button that adds the next page. */
 export function pagedRows(page, toRow, readAfter) {
   const rows = page.items.map(toRow);
@@ -107,8 +117,8 @@ export function pagedRows(page, toRow, readAfter) {
     more.disabled = true;
     try {
       const added = pagedRows(await readAfter(page.next), toRow, readAfter);
-      // A refresh would drop the added rows.
-      last.parentElement.dataset.paged = "";
+      // A refresh reads as many pages again.
+      last.closest("main").dataset.pages = countPages() + 1;
       last.replaceWith(...added);
       added[0]?.setAttribute("tabindex", "-1");
       added[0]?.focus();
@@ -143,3 +153,14 @@ export function currencySwitch({ balances }, chosen, path) {
 }
 
 export const accountName = (masked) => (masked && masked !== "erased" ? masked : t("accounts.unnamed"));
+
+const lookAlikes = ({ masked }, { accounts }) => accounts.filter((other) => other.masked === masked);
+export const hasLookAlike = (account, overview) => lookAlikes(account, overview).length > 1;
+
+/** The name of one of the seller's accounts. Those that look alike are numbered, the oldest first. */
+export function distinctAccountName(account, overview) {
+  const name = accountName(account?.masked);
+  if (!account || !hasLookAlike(account, overview)) return name;
+  const number = lookAlikes(account, overview).findIndex(({ id }) => id === account.id) + 1;
+  return `${name} (${number})`;
+}

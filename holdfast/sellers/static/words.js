@@ -50,6 +50,10 @@ export const hasText = (key) => Object.hasOwn(catalogue, key);
 /** Return a text of the catalogue, with each {name} filled in. */
 export const t = (key, values = {}) => catalogue[key].replace(/\{(\w+)\}/g, (_, name) => values[name]);
 
+/** Join sentences as the language does; empty ones are left out. */
+export const sentences = (...texts) =>
+  texts.filter(Boolean).reduce((first, second) => t("common.sentences", { first, second }));
+
 const fixed = (digits) => ({ minimumFractionDigits: digits, maximumFractionDigits: digits });
 
 export function money(minor, { currency, digits }, options = {}) {
@@ -63,6 +67,8 @@ export const netMoney = (minor, unit) => money(minor, unit).replace("-", "−");
 export const plainAmount = (minor, { digits }) =>
   new Intl.NumberFormat(locale, fixed(digits)).format(decimalText(minor, digits));
 export const decimalMark = () => (new Intl.NumberFormat(locale).format(0.5).includes(",") ? "," : ".");
+
+export const listed = (names) => new Intl.ListFormat(wordLocale).format(names);
 
 export const formatDate = (at, options) => new Intl.DateTimeFormat(locale, options).format(new Date(at));
 const DAY = { year: "numeric", month: "short", day: "numeric" };

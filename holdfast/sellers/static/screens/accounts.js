@@ -1,12 +1,12 @@
 // The first enrolment, and the seller's bank accounts.
 
 import { accountForm } from "../account_form.js";
-import { form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
+import { addedLine, form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
 import { findUnansweredRegistration, guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import {
-  accountName,
   button,
+  distinctAccountName,
   emblem,
   empty,
   facts,
@@ -52,16 +52,20 @@ export async function enrol(overview) {
   return { ...screen, body: [steps, footnote] };
 }
 
-function describeAccount({ is_closed, is_by_operators, cooling_until, added_at }) {
+function describeState({ is_closed, is_by_operators, cooling_until }) {
   if (is_closed) return t("accounts.closed");
   if (is_by_operators) return t("accounts.by_operators");
-  if (cooling_until) return t("accounts.cooling", { until: moment(cooling_until) });
-  return t("accounts.added", { date: day(added_at) });
+  return cooling_until && t("accounts.cooling", { until: moment(cooling_until) });
+}
+
+function describeAccount(account, overview) {
+  const lines = [describeState(account), addedLine(account, overview)];
+  return lines.some(Boolean) ? lines : t("accounts.added", { date: day(account.added_at) });
 }
 
 /** With `from` "passkey", a removal leads back to that screen. */
-export function accountRow(account, from) {
-  const name = accountName(account.masked);
+export function accountRow(account, overview, from) {
+  const name = distinctAccountName(account, overview);
   const remove = {
     href: href("/accounts/remove", { id: account.id, from }),
     "aria-label": t("accounts.remove_named", { account: name }),
@@ -69,7 +73,7 @@ export function accountRow(account, from) {
   return row({
     lead: emblem("bank"),
     title: name,
-    detail: describeAccount(account),
+    detail: describeAccount(account, overview),
     value: h("a.action", remove, t("accounts.remove")),
   });
 }
@@ -77,7 +81,7 @@ export function accountRow(account, from) {
 export async function showAccounts(overview) {
   if (mustEnrol(overview)) return { redirect: href("/enrol") };
   const accounts = overview.accounts.length
-    ? list(overview.accounts.map((one) => accountRow(one)))
+    ? list(overview.accounts.map((one) => accountRow(one, overview)))
     : empty("bank", t("accounts.none"), t("accounts.needed"));
   const add = button([icon("plus"), t("accounts.add")], href("/accounts/add"), "secondary");
   return { title: t("accounts.title"), back: href("/settings"), body: [accounts, add] };
@@ -114,7 +118,7 @@ export async function removeAccount(overview, { id, from }) {
   }
   const content = [passwordOwner(overview), password.element, signingHint(overview)];
   const body = [
-    facts([t("enrol.account"), accountName(account.masked)]),
+    facts([t("enrol.account"), [distinctAccountName(account, overview), addedLine(account, overview)]]),
     notice("info", t("accounts.remove_effects")),
     form(content, t("accounts.remove_title"), submit, "danger"),
   ];

@@ -1,7 +1,7 @@
 // The first screen: what can be withdrawn, what is held, and when it becomes free.
 
 import { href } from "../navigation.js";
-import { causeNotice } from "../notices.js";
+import { causeNotice, frozenOrdersNotice } from "../notices.js";
 import {
   button,
   chooseBalance,
@@ -15,10 +15,11 @@ import {
   pagedRows,
   row,
   section,
+  withLaterPages,
 } from "../parts.js";
 import { findObstacle, mustEnrol, oldBrowserNotice, verificationNotice } from "../requests.js";
 import { read } from "../session.js";
-import { day, locale, moment, money, t } from "../words.js";
+import { day, locale, moment, money, sentences, t } from "../words.js";
 import { passkeyRow } from "./passkey.js";
 import { scheduleRow } from "./schedule.js";
 import { breakdown } from "./statement.js";
@@ -40,9 +41,6 @@ function describeWait(hold) {
   if (hold.is_due) return t("hold.now");
   return t("hold.from", { date });
 }
-
-const sentences = (...texts) =>
-  texts.filter(Boolean).reduce((first, second) => t("common.sentences", { first, second }));
 
 /** For an order whose protection period starts at its delivery. */
 function describeDelivery(hold) {
@@ -103,9 +101,9 @@ function explainHeld(balance) {
   );
 }
 
-function frozenNotice(overview, balance) {
+function frozenNotice(balance) {
   if (!balance.frozen) return null;
-  return notice("warn", t("balance.frozen", { amount: money(balance.frozen_net, balance), shop: overview.shop.name }));
+  return notice("warn", t("balance.frozen", { amount: money(balance.frozen_net, balance) }));
 }
 
 function hero(overview, balance, canAct) {
@@ -173,15 +171,31 @@ export async function showUnpaid(overview, parameters) {
   return { ...screen, body: [hint(t("unpaid.help")), list(rows)] };
 }
 
-export async function showBalance(overview, parameters) {
+export async function showFrozen(overview) {
+  const lists = [];
+  for (const balance of overview.balances.filter(({ held, unpaid }) => held || unpaid)) {
+    const readHolds = (after) => read("holds", { currency: balance.currency, frozen: true, after });
+    const rows = pagedRows(await readHolds(), (hold) => holdRow(hold, balance), readHolds);
+    if (rows.length) lists.push(list(rows));
+  }
+  const help = t("frozen_orders.help", { shop: overview.shop.name });
+  const body = lists.length ? [hint(help), lists] : empty("check", t("frozen_orders.none"), help);
+  return { title: t("frozen_orders.title"), back: href("/"), body };
+}
+
+export async function showBalance(overview, parameters, pages) {
   const balance = chooseBalance(overview, parameters);
   const obstacle = await findObstacle(overview);
   const screen = { title: t("balance.title"), tab: "/", refreshSeconds: 15 };
-  const { items } = await read("notices");
-  const notices = [await oldBrowserNotice(), items.map((one) => causeNotice(one, overview))];
+  const { items, frozen_orders } = await read("notices");
+  const notices = [
+    frozenOrdersNotice(frozen_orders, overview),
+    await oldBrowserNotice(),
+    items.map((one) => causeNotice(one, overview)),
+  ];
   if (!balance) return { ...screen, body: [notices, empty("wallet", t("balance.none"), t("balance.none_help"))] };
   const readHolds = (after) => read("holds", { currency: balance.currency, after });
-  const holds = await readHolds();
+  const holds = await withLaterPages(await readHolds(), readHolds, pages);
   const isSoon = (hold) =>
     Math.abs(new Date(hold.delayed_until ?? hold.release_at) - Date.now()) < SOON_MS ||
     (hold.is_due && !hold.waits_for);
@@ -196,7 +210,7 @@ export async function showBalance(overview, parameters) {
       notices,
       hero(overview, balance, !obstacle),
       details(overview, balance),
-      section(t("balance.held"), frozenNotice(overview, balance), held),
+      section(t("balance.held"), frozenNotice(balance), held),
       balance.unpaid > 0 && list(unpaidRow(balance)),
     ],
   };

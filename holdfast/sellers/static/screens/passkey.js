@@ -40,7 +40,7 @@ async function setUpPasskey(overview) {
     await sendRegistration(request, overview, password);
     go(href("/accounts"), notice("good", t("passkey.done")));
   }
-  const rows = overview.accounts.map((one) => accountRow(one, "passkey"));
+  const rows = overview.accounts.map((one) => accountRow(one, overview, "passkey"));
   const body = [
     explanation,
     rows.length > 0 && section(t("passkey.accounts"), hint(t("passkey.accounts_help")), list(rows)),

@@ -1,10 +1,11 @@
 // The list of payouts, and one payout with the orders behind its money.
 
 import { href } from "../navigation.js";
-import { accountName, empty, facts, h, hint, list, notice, pagedRows, row, section } from "../parts.js";
+import { describeMissing } from "../notices.js";
+import { accountName, empty, facts, h, hint, list, notice, pagedRows, row, section, withLaterPages } from "../parts.js";
 import { describeRefusal } from "../requests.js";
 import { read } from "../session.js";
-import { day, moment, money, signedMoney, t } from "../words.js";
+import { day, moment, money, sentences, signedMoney, t } from "../words.js";
 import { movementRow } from "./statement.js";
 
 const TONES = {
@@ -32,9 +33,9 @@ function payoutRow(payout) {
   });
 }
 
-export async function showPayouts() {
+export async function showPayouts(overview, parameters, pages) {
   const readPayouts = (after) => read("payouts", { after });
-  const page = await readPayouts();
+  const page = await withLaterPages(await readPayouts(), readPayouts, pages);
   const body = page.items.length
     ? list(pagedRows(page, payoutRow, readPayouts))
     : empty("out", t("payouts.none"), t("payouts.none_help"));
@@ -48,13 +49,14 @@ function explain(payout, overview) {
     : payout.bank_problem && t(`bank.${payout.bank_problem}`);
   const text = t(`state.${payout.state}_help`, values);
   if (TONES[payout.state] === "bad")
-    return notice("bad", t("common.sentences", { first: text, second: cause || t("bank.other", values) }));
+    return notice("bad", sentences(text, describeMissing(payout), cause || t("bank.other", values)));
   return TONES[payout.state] === "wait" ? notice("wait", text) : h("p.hint.footnote", {}, text);
 }
 
 /** The balance after the previous payout, plus each movement since, less what was left, is this payout. */
-function sources({ payout, sources: page, previous_id }) {
+async function sources({ payout, sources: first, previous_id }, pages) {
   const readSources = async (after) => (await read("payout", { id: payout.id, after })).sources;
+  const page = await withLaterPages(first, readSources, pages);
   const left = page.closing - payout.amount;
   const carried = {
     title: t("payout.carried"),
@@ -73,7 +75,7 @@ function sources({ payout, sources: page, previous_id }) {
   );
 }
 
-export async function showPayout(overview, { id }) {
+export async function showPayout(overview, { id }, pages) {
   const found = await read("payout", { id }).catch((error) =>
     error.status === 404 ? null : Promise.reject(error),
   );
@@ -88,12 +90,13 @@ export async function showPayout(overview, { id }) {
       payout.end_to_end_id && [t("payout.bank_reference"), h("span.reference", {}, payout.end_to_end_id)],
       [t("payout.reference"), h("span.reference", {}, payout.id)],
     ),
-    found.sources && sources(found),
+    found.sources && (await sources(found, pages)),
   ];
   return {
     title: t("payout.title"),
     back: href("/payouts"),
     refreshSeconds: TONES[payout.state] === "info" ? 2 : 10,
+    hasFailed: TONES[payout.state] === "bad",
     body,
   };
 }

@@ -4,10 +4,10 @@ import { accountChoice, form, passwordField, passwordOwner, radios, selectField 
 import { guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import {
-  accountName,
   button,
   chooseBalance,
   currencySwitch,
+  distinctAccountName,
   emblem,
   empty,
   facts,
@@ -17,10 +17,11 @@ import {
 } from "../parts.js";
 import { findMissingGuardedStep, signingHint } from "../passkey_notices.js";
 import { mustEnrol, requireAccepted, send, verificationNotice } from "../requests.js";
-import { newId } from "../session.js";
-import { formatDate, money, t, wordLocale } from "../words.js";
+import { newId, read } from "../session.js";
+import { formatDate, listed, money, sentences, t, wordLocale } from "../words.js";
 
 const LAST_DAY = 31;
+const STOP_ATTEMPTS = 3;
 // 1 January 2024 was a Monday, which is day 1.
 const weekday = (number) =>
   new Date(Date.UTC(2024, 0, number)).toLocaleDateString(wordLocale, { weekday: "long", timeZone: "UTC" });
@@ -28,6 +29,8 @@ const payday = (date) =>
   formatDate(date, { weekday: "short", year: "numeric", month: "short", day: "numeric", timeZone: "UTC" });
 
 const latestOf = ({ schedules }, balance) => schedules.find((one) => one.currency === balance?.currency);
+
+export const activeSchedules = ({ schedules }) => schedules.filter((one) => !one.end_reason);
 
 function activeOf(overview, balance) {
   const latest = latestOf(overview, balance);
@@ -40,17 +43,46 @@ function describe({ interval, day }) {
   return day === LAST_DAY ? t("schedule.every_month_end") : t("schedule.every_month", { day });
 }
 
-/** The way to the schedule, if the seller has or may have one. */
-export function scheduleRow(overview, balance) {
+function describeCurrency(overview, balance) {
   const active = activeOf(overview, balance);
-  if (!balance || mustEnrol(overview) || !(active || overview.may_schedule)) return null;
-  const detail = active ? describe(active) : t("schedule.off");
+  const state = active ? describe(active) : t("schedule.off");
+  return h("span.line", {}, overview.balances.length > 1 ? `${balance.currency} · ${state}` : state);
+}
+
+/** The schedules of all currencies and the way to them, if the seller has or may have one. */
+export function scheduleRow(overview, balance) {
+  const isOn = activeSchedules(overview).length > 0;
+  if (!balance || mustEnrol(overview) || !(isOn || overview.may_schedule)) return null;
   return row({
-    lead: emblem("repeat", active && "good"),
+    lead: emblem("repeat", isOn ? "good" : "plain"),
     title: t("schedule.title"),
-    detail,
+    detail: isOn ? overview.balances.map((one) => describeCurrency(overview, one)) : t("schedule.off"),
     address: href("/schedule"),
   });
+}
+
+/**
+ * Stop a currency's automatic payouts, and return a notice of what is true now.
+ *
+ * A cancellation names one schedule, and is accepted even if another has replaced it since the screen was opened.
+ */
+async function stopSchedules(overview, shown) {
+  const { currency } = shown;
+  let active = shown;
+  for (let attempt = 0; attempt < STOP_ATTEMPTS; attempt++) {
+    const request = { type: "seller.schedule_cancelled", id: newId(), data: { schedule_id: active.id } };
+    await requireAccepted(await send(request, overview), overview);
+    // In this order, a request that is decided between the two reads is in at least one.
+    const isChangeWaiting = (await read("notices")).items.some(({ cause }) => cause === "request_waiting");
+    const latest = await read("overview");
+    active = activeOf(latest, shown);
+    if (active) continue;
+    if (isChangeWaiting) return notice("wait", t("schedule.may_restart", { currency }));
+    const others = activeSchedules(latest).map((one) => one.currency);
+    const goOn = others.length > 0 && t("schedule.others_go_on", { currencies: listed(others) });
+    return notice("good", sentences(t("schedule.stopped", { currency }), goOn));
+  }
+  return notice("bad", t("schedule.not_stopped"));
 }
 
 const rules = (balance) =>
@@ -63,11 +95,7 @@ const rules = (balance) =>
   );
 
 function showActive(overview, balance, active) {
-  async function stop() {
-    const request = { type: "seller.schedule_cancelled", id: newId(), data: { schedule_id: active.id } };
-    await requireAccepted(await send(request, overview), overview);
-    go(href("/schedule"), notice("good", t("schedule.stopped")));
-  }
+  const stop = async () => go(href("/schedule"), await stopSchedules(overview, active));
   const account = overview.accounts.find((one) => one.id === active.destination_id);
   const next = active.waits_for
     ? t(`schedule.waits.${active.waits_for}`, { minimum: money(balance.minimum, balance) })
@@ -75,7 +103,7 @@ function showActive(overview, balance, active) {
   return [
     verificationNotice(overview),
     h("div.summary", {}, emblem("repeat", "good"), h("p.headline", {}, describe(active))),
-    facts([t("schedule.next"), next], [t("withdraw.to"), accountName(account?.masked)]),
+    facts([t("schedule.next"), next], [t("withdraw.to"), distinctAccountName(account, overview)]),
     rules(balance),
     overview.may_schedule && button(t("schedule.change"), href("/schedule/edit"), "secondary"),
     form([], t("schedule.stop"), stop, "quiet"),
@@ -91,7 +119,7 @@ export async function showSchedule(overview, parameters) {
     ended && !["cancelled", "replaced"].includes(ended) && notice("wait", t(`schedule.ended.${ended}`)),
     empty(
       "repeat",
-      t("schedule.none"),
+      t("schedule.none", { currency: balance.currency }),
       overview.may_schedule
         ? t("schedule.none_help")
         : t("refusal.schedules_disabled", { shop: overview.shop.name }),
@@ -126,11 +154,11 @@ function recurrenceFields(active) {
     Object.entries(days).forEach(([name, field]) => (field.element.hidden = name !== interval.read()));
   interval.element.addEventListener("change", showDay);
   showDay();
-  const read = () => ({
+  const readRecurrence = () => ({
     interval: interval.read(),
     day: days[interval.read()] && Number(days[interval.read()].control.value),
   });
-  return { elements: [interval.element, days.weekly.element, days.monthly.element], read };
+  return { elements: [interval.element, days.weekly.element, days.monthly.element], read: readRecurrence };
 }
 
 export async function editSchedule(overview, parameters) {

@@ -3,18 +3,19 @@
 import { form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
 import { guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
-import { accountName, chooseBalance, emblem, h, list, notice, row } from "../parts.js";
+import { chooseBalance, distinctAccountName, emblem, h, list, notice, row } from "../parts.js";
 import { findMissingGuardedStep, signingHint } from "../passkey_notices.js";
 import { forgotLink, mustEnrol, requireAccepted } from "../requests.js";
-import { formatDate, t } from "../words.js";
+import { formatDate, listed, money, t } from "../words.js";
 import { setPasswordAfterReset } from "./forgot.js";
 import { passkeyRow } from "./passkey.js";
-import { scheduleRow } from "./schedule.js";
+import { activeSchedules, scheduleRow } from "./schedule.js";
 
 export async function showSettings(overview, parameters) {
   const entry = (name, title, detail, path) =>
     row({ lead: emblem(name), title, detail, address: href(path) });
-  const accounts = overview.accounts.map((one) => accountName(one.masked)).join(" · ") || t("accounts.none");
+  const names = overview.accounts.map((one) => distinctAccountName(one, overview));
+  const accounts = names.join(" · ") || t("accounts.none");
   const rows = mustEnrol(overview)
     ? entry("bank", t("enrol.title"), t("enrol.needed"), "/enrol")
     : [
@@ -27,6 +28,12 @@ export async function showSettings(overview, parameters) {
   const time = formatDate(Date.now() + overview.seconds_left * 1000, { timeStyle: "short" });
   const footnote = h("p.hint.footnote", {}, t("settings.link", { seller: overview.seller_id, time }));
   return { title: t("settings.title"), tab: "/settings", body: [list(rows), footnote] };
+}
+
+/** A change of password sends waiting payouts to review, in case a thief has requested them. */
+function payoutWarning({ balances }) {
+  const amounts = balances.filter((one) => one.in_payout > 0).map((one) => money(one.in_payout, one));
+  return amounts.length > 0 && notice("warn", t("password.effects_on_payout", { amount: listed(amounts) }));
 }
 
 export async function changePassword(overview) {
@@ -43,8 +50,8 @@ export async function changePassword(overview) {
     await requireAccepted(answer, overview, { fields: { password } });
     go(href("/settings"), notice("good", t("password.changed")));
   }
-  const hasSchedule = overview.schedules.some((one) => !one.end_reason);
+  const hasSchedule = activeSchedules(overview).length > 0;
   const effects = notice("info", t(hasSchedule ? "password.effects_on_schedule" : "password.effects"));
   const content = [passwordOwner(overview), password.element, next.elements, effects, signingHint(overview)];
-  return { ...screen, body: [form(content, t("password.change"), change), forgotLink()] };
+  return { ...screen, body: [payoutWarning(overview), form(content, t("password.change"), change), forgotLink()] };
 }

@@ -152,6 +152,7 @@ export async function showStatement(overview, parameters) {
       ),
     ),
     download(query, `statement-${balance.currency}-${period.name}.csv`),
+    h("p.hint.footnote", {}, t("statement.columns")),
     h("p.hint.footnote", {}, t("statement.help")),
   ];
   return { ...screen, body };

@@ -6,7 +6,7 @@
 import { accountChoice, form, passwordField, passwordOwner, Refusal, textField } from "../forms.js";
 import { go, href } from "../navigation.js";
 import { parseAmount } from "../parsing.js";
-import { accountName, chooseBalance, facts, h, notice } from "../parts.js";
+import { chooseBalance, distinctAccountName, facts, h, notice } from "../parts.js";
 import {
   describeRefusal,
   findMissingStep,
@@ -130,7 +130,7 @@ export async function confirmWithdrawal(overview) {
     draft.isSent && notice("wait", t("withdraw.unanswered")),
     h("div.summary", {}, h("p.hint", {}, t("withdraw.you_withdraw")), h("p.amount", {}, shown)),
     facts(
-      [t("withdraw.to"), accountName(account.masked)],
+      [t("withdraw.to"), distinctAccountName(account, overview)],
       left >= 0 && [t("withdraw.left"), money(left, balance)],
     ),
     account.cooling_until &&
