@@ -1039,6 +1039,13 @@ CREATE TABLE connector.payee_mismatches (
     reviewed_at timestamp with time zone
 );
 
+CREATE TABLE connector.payer_requests (
+    reply_key text NOT NULL,
+    statement_line text NOT NULL,
+    asked_at timestamp with time zone NOT NULL,
+    answer jsonb
+);
+
 CREATE TABLE connector.payment_decisions (
     decision_id bigint NOT NULL,
     message_id text NOT NULL,
@@ -3666,6 +3673,9 @@ ALTER TABLE ONLY connector.open_batches
 ALTER TABLE ONLY connector.payee_mismatches
     ADD CONSTRAINT payee_mismatches_pkey PRIMARY KEY (end_to_end_id);
 
+ALTER TABLE ONLY connector.payer_requests
+    ADD CONSTRAINT payer_requests_pkey PRIMARY KEY (reply_key);
+
 ALTER TABLE ONLY connector.payment_decisions
     ADD CONSTRAINT payment_decisions_pkey PRIMARY KEY (decision_id);
 
@@ -4294,6 +4304,8 @@ CREATE INDEX operator_actions_claim_id_idx ON public.operator_actions USING btre
 CREATE INDEX operator_actions_credit_id_idx ON public.operator_actions USING btree (((details ->> 'credit_id'::text)));
 
 CREATE INDEX operator_actions_in_full_idx ON public.operator_actions USING btree (acted_at) WHERE (action = 'audited_in_full'::text);
+
+CREATE INDEX operator_actions_manual_refunds_idx ON public.operator_actions USING btree (acted_at) WHERE (action = 'refund_settled_by_hand'::text);
 
 CREATE INDEX operator_actions_payout_id_idx ON public.operator_actions USING btree (((details ->> 'payout_id'::text)));
 

@@ -65,6 +65,7 @@ PURPOSE_OF: Final[Mapping[PostingKind, Purpose]] = {
     PostingKind.CASH_LEFT: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),
     PostingKind.CASH_ARRIVED: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),
     PostingKind.COST_BOOKED: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),
+    PostingKind.COST_REVERSED: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),
     PostingKind.INCOME_BOOKED: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),
     PostingKind.OWN_MONEY_IN: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),
     PostingKind.OWN_MONEY_OUT: Purpose((CauseKind.BANK_ENTRY,), InTotals.UNUSED),

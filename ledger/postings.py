@@ -34,6 +34,7 @@ class PostingKind(StrEnum):
     CASH_LEFT = "cash_left"
     CASH_ARRIVED = "cash_arrived"
     COST_BOOKED = "cost_booked"
+    COST_REVERSED = "cost_reversed"  # the debit was a refund that operators paid by hand
     INCOME_BOOKED = "income_booked"
     OWN_MONEY_IN = "own_money_in"
     OWN_MONEY_OUT = "own_money_out"
@@ -130,6 +131,7 @@ ACCOUNTS_OF: dict[PostingKind, tuple[AccountKind, AccountKind]] = {
     PostingKind.CASH_LEFT: (AccountKind.CASH_TRANSIT, AccountKind.BANK_CASH),
     PostingKind.CASH_ARRIVED: (AccountKind.BANK_CASH, AccountKind.CASH_TRANSIT),
     PostingKind.COST_BOOKED: (AccountKind.COSTS, AccountKind.SUSPENSE),
+    PostingKind.COST_REVERSED: (AccountKind.SUSPENSE, AccountKind.COSTS),
     PostingKind.INCOME_BOOKED: (AccountKind.SUSPENSE, AccountKind.INCOME),
     PostingKind.OWN_MONEY_IN: (AccountKind.SUSPENSE, AccountKind.OWN_MONEY),
     PostingKind.OWN_MONEY_OUT: (AccountKind.OWN_MONEY, AccountKind.SUSPENSE),

@@ -17,6 +17,7 @@ from accounting.safeguarding.cutoff_store import (
     Cutoff,
     counted_sql,
 )
+from infra.postgres.lookups import FENCE
 from ledger.accounts import AccountKind
 
 
@@ -85,12 +86,15 @@ _SUSPENSE: Final = f"""
         SELECT return_id, credit_id FROM credit_returns WHERE refund_key IS NULL AND currency = :currency
     )
     SELECT coalesce(sum(minor), 0) FROM (
-        SELECT sum(CASE credit WHEN 'suspense' THEN amount_minor ELSE -amount_minor END) AS minor
+        SELECT coalesce(credit_id, cause_id) AS entry_id,
+               sum(CASE credit WHEN 'suspense' THEN amount_minor ELSE -amount_minor END) AS minor
         FROM ({counted_sql(POSTINGS)}) AS p LEFT JOIN of_credits USING (cause_id)
         WHERE 'suspense' IN (debit, credit)
         GROUP BY coalesce(credit_id, cause_id)
     ) AS entries
-    WHERE minor > 0
+    -- A debit that was booked as a cost, and matched to a refund later, has left suspense twice until then.
+    WHERE minor > 0 AND NOT EXISTS (
+        SELECT FROM bank_debits WHERE debit_id = entry_id AND booked_as = 'transfer' {FENCE})
 """
 _IN_TRANSIT: Final = f"""
     SELECT shop_id, sum(amount_minor) FROM (

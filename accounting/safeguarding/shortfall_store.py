@@ -11,18 +11,19 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.journal.platform_balance import find_deficit
+from accounting.reconciliation.manual_refund_store import sum_booked_twice
+from accounting.reconciliation.opening_store import OPENING_ADDITIONS
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 
 _BUFFERS: Final = f"""
     WITH clients AS (
-        SELECT currency, array_agg(bank_id || '/' || account_key) AS accounts, sum(opening_minor) AS opening
+        SELECT currency, array_agg(bank_id || '/' || account_key) AS accounts
         FROM bank_accounts WHERE purpose = 'clients' GROUP BY currency
     ),
     of_shops AS (
         SELECT shop_id, currency,
                sum(net_minor) FILTER (WHERE account IN ('own_money', 'income', 'costs', 'cash_transit'))
                    AS company,
-               sum(net_minor) FILTER (WHERE (kind, account) = ('cash_arrived', 'cash_transit')) AS moved,
                coalesce(sum(net_minor) FILTER (
                    WHERE account IN ('fees', 'receivable', 'provider_reserve')), 0)
                    + least(0, sum(net_minor) FILTER (WHERE account = 'recovered'))
@@ -35,8 +36,9 @@ _BUFFERS: Final = f"""
         GROUP BY shop_id, currency
     )
     SELECT c.currency,
-           -- Cash that was attributed to an account later is part of its opening balance.
-           coalesce(sum(company), 0) + greatest(0, c.opening - coalesce(sum(moved), 0))
+           coalesce(sum(company), 0)
+           + (SELECT coalesce(sum(added_minor), 0) FROM ({OPENING_ADDITIONS}) AS opened
+              WHERE (currency, purpose) = (c.currency, 'clients'))
            - (SELECT coalesce(sum(net_minor), 0) FROM cash_lines
               WHERE currency = c.currency AND account IS NOT NULL AND account <> ALL(c.accounts))
            - (SELECT coalesce(sum(amount_minor), 0) FROM bank_debits
@@ -49,7 +51,7 @@ _BUFFERS: Final = f"""
         SELECT CASE WHEN EXISTS (SELECT FROM holds WHERE (shop_id, currency) = (s.shop_id, s.currency)
                                  AND is_unbacked) THEN awaited ELSE least(awaited, reversed) END AS at_risk
     ) AS risk
-    GROUP BY c.currency, c.accounts, c.opening ORDER BY c.currency
+    GROUP BY c.currency, c.accounts ORDER BY c.currency
 """
 
 
@@ -63,8 +65,11 @@ def find_shortfalls(
     `awaited_debits` has the sums of the debits in suspense that do not count yet, by currency.
     """
     shortfalls = {}
+    booked_twice = sum_booked_twice(connection)
     for row in connection.execute(text(_BUFFERS)).all():
-        buffer_minor = int(row.buffer) + (awaited_debits or {}).get(row.currency, 0)
+        buffer_minor = (
+            int(row.buffer) + booked_twice[row.currency] + (awaited_debits or {}).get(row.currency, 0)
+        )
         # An exact platform balance reads the shop's open holds, which a sufficient buffer saves.
         if row.most_lacking <= buffer_minor:
             continue

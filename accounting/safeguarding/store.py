@@ -12,6 +12,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.manual_refund_store import sum_in_transit
 from accounting.reconciliation.store import Item
 from accounting.safeguarding.balance_store import read_balances, read_in_transit, read_suspense
 from accounting.safeguarding.clawback_store import find_later_clawbacks
@@ -65,7 +66,9 @@ def read_requirement(connection: Connection, currency: str, day: date) -> Requir
         ShopFacts(accounts, unfunded[shop_id], clawed[shop_id], in_transit[shop_id])
         for shop_id, accounts in balances.by_shop.items()
     )
-    return Requirement(sum_requirement(shops, read_suspense(connection, cutoff)), balances.unnamed_minor)
+    # A refund that was paid by hand gets its account from its debit, which takes some days.
+    unnamed_minor = balances.unnamed_minor + sum_in_transit(connection, currency, day)
+    return Requirement(sum_requirement(shops, read_suspense(connection, cutoff)), unnamed_minor)
 
 
 def find_operator_funds_booked(

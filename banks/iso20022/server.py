@@ -39,6 +39,8 @@ from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.iso20022.retention import RetentionPass, RetentionProgress
 from banks.iso20022.statements import statuses
 from banks.iso20022.statements.feed import JournalFeed
+from banks.iso20022.statements.payer_store import delete_old_payer_requests
+from banks.iso20022.statements.payers import answer_payer_requests
 from banks.iso20022.statements.reading import FileReader
 from banks.iso20022.transport.folders import BankSide, OutFolder, make_folders
 from banks.iso20022.transport.kept_files import KeptFiles
@@ -96,7 +98,6 @@ def run_connector(runner: Runner) -> None:
     previewer = Previewer(engine, profile, added, reader.catch_up, run=partial(run_in_child, settings))
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
-    events = EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}")
 
     def recover() -> None:
         lock.hold()
@@ -122,7 +123,8 @@ def run_connector(runner: Runner) -> None:
         "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
         "statements": _reading(reader, added, previewer, feed, completeness),
         "stamp": repeated("stamp", completeness.stamp, _PASS_SECONDS),
-        "publishing": repeated("publishing", lambda: events.publish_next(runner.stopping), 0),
+        "publishing": _publishing(runner, EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}")),
+        "payers": repeated("payers", lambda: answer_payer_requests(engine, vault), _PASS_SECONDS),
         "retention": _retaining(engine, profile, kept),
         "watch": _watching(engine, profile, vault, lock, keyring, book=book),
     }
@@ -218,6 +220,10 @@ def _reading(
             previewer.answer_next()
 
     return repeated("statements", read, _PASS_SECONDS)
+
+
+def _publishing(runner: Runner, events: EventPublisher) -> Loop:
+    return repeated("publishing", lambda: events.publish_next(runner.stopping), 0)
 
 
 def _retaining(engine: Engine, profile: Profile, kept: KeptFiles) -> Loop:
@@ -381,6 +387,7 @@ def watch_journal(
         save_days_by_hand(connection, profile.bank.id, profile.days if profile.bank.by_hand else None)
         delete_old_requests(connection)
         delete_old_previews(connection)
+        delete_old_payer_requests(connection)
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))
         reencrypt_payers(connection, vault)

@@ -69,6 +69,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "payout_adopted": "payout imported",
         "production_unguarded": "dual control for settings ended",
         "refund_adopted": "refund imported",
+        "refund_debit_matched": "debit matched to the refund",
         "refund_ended": "refund resolved",
         "replay_asked_for": "replay requested",
         "replay_given_up": "replay abandoned",

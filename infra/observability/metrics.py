@@ -298,7 +298,8 @@ BANK_REJECTIONS_UNMATCHED = Gauge(
 )
 BANK_ROUND_FAILS = Gauge(
     "holdfast_bank_round_fails",
-    "1 while a connector task is failing. Label what: payments, statements, publishing, watch, retention."
+    "1 while a connector task is failing. Label what: payments, statements, publishing, payers, watch,"
+    " retention."
     " Normal: 0.",
     ["what"],
 )

@@ -19,6 +19,7 @@ DECIDED_ABOUT_FILES: Final = (
     "GRANT INSERT (sha256, file, terms_digest, sealed) ON connector.added_files TO {role}",
     # A request only: whoever could write an answer could show an approver a false preview.
     "GRANT INSERT (request_key, name, sealed, added_at, reply_key, asked_at) ON connector.previews TO {role}",
+    "GRANT INSERT (reply_key, statement_line, asked_at) ON connector.payer_requests TO {role}",
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {
@@ -62,7 +63,7 @@ CONNECTOR: Final = (
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
     # Entries reach an operator only through `approvals`, which logs each look.
-    "REVOKE SELECT ON connector.previews FROM {operator}",
+    "REVOKE SELECT ON connector.previews, connector.payer_requests FROM {operator}",
     "GRANT EXECUTE ON FUNCTION note_file_taken TO {bank}",
     "GRANT EXECUTE ON FUNCTION pause_for_debit TO {bank}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
@@ -90,5 +91,6 @@ ABOUT_CONNECTOR: Final = (
     " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
     " the function `note_file_taken`, under the operator who asked. Through the function `pause_for_debit` it"
     " can pause all payouts, but not resume them. `holdfast_approvals` also inserts the requests for an"
-    " upload's dry run, whose answers only `holdfast_bank` can write, and operators cannot read."
+    " upload's dry run or a payer's name, whose answers only `holdfast_bank` can write, and operators cannot"
+    " read."
 )

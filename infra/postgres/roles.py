@@ -662,7 +662,7 @@ def _until_proven(role: str) -> str:
         for table, letters in written.items()
     )
     grants += "".join(f"; {statement.format(role=role)}" for statement in DECIDED_ABOUT_FILES)
-    grants += f"; GRANT SELECT ON connector.previews TO {role}"
+    grants += f"; GRANT SELECT ON connector.previews, connector.payer_requests TO {role}"
     return (
         "DO $$ BEGIN IF NOT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL) THEN"
         f" {grants}; END IF; END $$"

@@ -36,7 +36,7 @@ FOR_ADMINISTRATORS = {
     TaskKind.WEBHOOKS,
 }
 # This day's bank has a client. test_taking_payments.py has the item.
-ONLY_BY_HAND = {TaskKind.PAYMENTS_TO_TAKE}
+ONLY_BY_HAND = {TaskKind.STATEMENTS_TO_ADD, TaskKind.PAYMENTS_TO_TAKE}
 # One screen of each layout, and a form with each kind of field.
 SCREENS = (
     "to-do-complete-failed-refunds",

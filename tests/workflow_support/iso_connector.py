@@ -53,7 +53,7 @@ TABLES = (
     "payment_files, transfers, returns, announced_returns, received_files, lines, statements, open_batches,"
     " breakdowns, extracts, settlement_parts, loss_checks, payment_decisions, payee_mismatches,"
     " file_requests, file_answers, debited_ids,"
-    " added_files, reading_terms, previews"
+    " added_files, reading_terms, previews, payer_requests"
 )
 
 

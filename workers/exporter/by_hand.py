@@ -9,7 +9,7 @@ from sqlalchemy import Connection
 
 from banks.iso20022.calendar_store import find_days_by_hand
 from infra.postgres.engine import read_now
-from workers.query.operators.by_hand import find_export_due_since, find_oldest_proposal, find_oldest_transfer
+from workers.query.operators.by_hand import find_due_statements, find_oldest_proposal, find_oldest_transfer
 from workers.query.operators.tasks import Task, TaskKind
 
 _ONLY: Final = "Counts the bank's business days only; absent without `bank.by_hand`."
@@ -53,7 +53,8 @@ def read_by_hand_gauges(connection: Connection, tasks: Mapping[TaskKind, Task]) 
         oldest[TaskKind.MISSING_STATEMENTS] = missing_since + timedelta(days=1)
     waits, todo, transfer = families
     waits.add_metric(["payments"], age(oldest.get(TaskKind.PAYMENTS_TO_TAKE)))
-    waits.add_metric(["exports"], age(find_export_due_since(connection, days)))
+    due = find_due_statements(connection, now)
+    waits.add_metric(["exports"], age(due[0].since if due else None))
     waits.add_metric(["approvals"], age(find_oldest_proposal(connection, adds_statements=True)))
     for kind in TaskKind:
         todo.add_metric([kind], age(oldest.get(kind)))

@@ -9,6 +9,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
+from accounting.reconciliation.manual_refund_store import MANUAL_REFUND_IDS
 from accounting.reconciliation.suspense import is_unmatched_debit_sql
 from banks.iso20022.payments.completeness_store import Proof
 from banks.iso20022.payments.file_store import may_have_left_sql
@@ -25,8 +26,11 @@ _STARTS_OF_LOSSES: Final = """
         SELECT proof FROM connector.loss_checks WHERE forgotten_id = f.forgotten_id AND proof <> :stamp
         ORDER BY check_id DESC LIMIT 1)
 """
-# A reversal quotes the id that the buyer's bank has chosen.
-_HAS_OUR_ID: Final = "d.end_to_end_id ~* '^[0-9a-f]{32}$' AND d.kind IS DISTINCT FROM 'reversal'"
+# A reversal quotes the id that the buyer's bank has chosen. A refund's debit may have its id from operators.
+_HAS_OUR_ID: Final = f"""
+    d.end_to_end_id ~* '^[0-9a-f]{{32}}$' AND d.kind IS DISTINCT FROM 'reversal'
+    AND NOT (d.booked_as IS NOT DISTINCT FROM 'transfer' AND d.end_to_end_id IN ({MANUAL_REFUND_IDS}))
+"""
 _RECORDED: Final = f"""
     SELECT d.bank_id, d.statement_line, d.amount_minor, d.currency, d.end_to_end_id,
            CAST(d.booked_at AT TIME ZONE 'UTC' AS date) AS booked_on

@@ -10,6 +10,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, select, text
 
 from accounting.facts import left_of_credit_sql, left_of_refund_sql
+from accounting.reconciliation.manual_refund_store import MANUAL_REFUND_IDS
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
@@ -81,9 +82,6 @@ _REFUNDS = f"""
                SELECT hold_id FROM refund_parts WHERE refund_key = r.refund_key) END AS hold_ids
     FROM refunds AS r LEFT JOIN payments AS p ON p.payment_id = r.payment_id
 """
-_SETTLED_BY_HAND = """
-    SELECT details ->> 'end_to_end_id' FROM operator_actions WHERE action = 'refund_settled_by_hand'
-"""
 
 
 def _find_refund_attempts(connection: Connection) -> list[KnownTransfer]:
@@ -94,7 +92,7 @@ def _find_refund_attempts(connection: Connection) -> list[KnownTransfer]:
     its amount from the ledger.
     """
     rows = connection.execute(text(_REFUNDS)).all()
-    by_hand = set(connection.scalars(text(_SETTLED_BY_HAND)))
+    by_hand = set(connection.scalars(text(MANUAL_REFUND_IDS)))
     paid = _sum_postings(connection, PostingKind.REFUND_SETTLED, rows)
     returned = _sum_postings(connection, PostingKind.REFUND_RETURNED, rows)
     known = []

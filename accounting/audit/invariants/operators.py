@@ -61,6 +61,7 @@ ALWAYS: Final = {
     "suspense debit": "debit_decided",
     "suspense end": "credit_return_ended",
     "suspense match-file": "debit_assigned",
+    "suspense match-refund": "refund_debit_matched",
     "suspense match-return": "return_matched",
     "suspense repay": "debt_repaid",
     "suspense return": "credit_sent_back",

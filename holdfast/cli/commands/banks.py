@@ -33,6 +33,7 @@ from workers.shops.bank_accounts.commands import (
     AssignCash,
     ChoosePayoutAccount,
     ChooseReceivingAccount,
+    ConfirmQuietDays,
     EndBankAccount,
 )
 from workers.shops.bank_accounts.store import find_accounts_with_cash
@@ -73,6 +74,7 @@ add_command(account_app, "assign", AssignCash)
 add_command(account_app, "end", EndBankAccount)
 add_command(account_app, "instructions", ChooseReceivingAccount)
 add_command(account_app, "payouts", ChoosePayoutAccount)
+add_command(account_app, "quiet", ConfirmQuietDays)
 add_command(files_app, "add", AddBankFiles)
 add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "dismiss", DismissBankFile)

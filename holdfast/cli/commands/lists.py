@@ -337,6 +337,36 @@ def list_suspense(
     )
 
 
+def _print_hints(row: SuspenseEntry) -> None:
+    if row.twin_of:
+        print_line(
+            f"{row.statement_line} looks like {row.twin_of}: the bank may have reported one"
+            " entry under two ids"
+        )
+    for transfer in row.transfers:
+        name = f"{transfer.what} {transfer.shop}/{transfer.id}" if transfer.shop else f"a {transfer.what}"
+        match = command_line(
+            "suspense match-return",
+            row.bank_id,
+            row.statement_line,
+            transfer=transfer.end_to_end_id,
+            why="REASON",
+        )
+        amount = money(transfer.amount, transfer.currency)
+        print_line(f"{row.statement_line} may return {name} of {amount}: `{match}`")
+    for refund in row.refunds:
+        named = {"shop": refund.shop_id, refund.origin: refund.refund_id, "why": "REASON"}
+        match = command_line("suspense match-refund", row.bank_id, row.statement_line, **named)
+        print_line(f"{row.statement_line} may be order {refund.order_id}'s refund, paid by hand: `{match}`")
+    for fit in row.files:
+        print_line(f"{row.statement_line} fits payment file {fit.file} {fit.description}")
+    if row.files:
+        match = command_line(
+            "suspense match-file", row.bank_id, row.statement_line, file="FILE", why="REASON"
+        )
+        print_line(f"ask the bank which file it paid, and then run `{match}`")
+
+
 def _print_suspense(rows: list[SuspenseEntry], total: int) -> None:
     print_table(
         (
@@ -365,29 +395,7 @@ def _print_suspense(rows: list[SuspenseEntry], total: int) -> None:
         ],
     )
     for row in rows:
-        if row.twin_of:
-            print_line(
-                f"{row.statement_line} looks like {row.twin_of}: the bank may have reported one"
-                " entry under two ids"
-            )
-        for transfer in row.transfers:
-            name = f"{transfer.what} {transfer.shop}/{transfer.id}" if transfer.shop else f"a {transfer.what}"
-            match = command_line(
-                "suspense match-return",
-                row.bank_id,
-                row.statement_line,
-                transfer=transfer.end_to_end_id,
-                why="REASON",
-            )
-            amount = money(transfer.amount, transfer.currency)
-            print_line(f"{row.statement_line} may return {name} of {amount}: `{match}`")
-        for fit in row.files:
-            print_line(f"{row.statement_line} fits payment file {fit.file} {fit.description}")
-        if row.files:
-            match = command_line(
-                "suspense match-file", row.bank_id, row.statement_line, file="FILE", why="REASON"
-            )
-            print_line(f"ask the bank which file it paid, and then run `{match}`")
+        _print_hints(row)
     print_line(
         f"{len(rows)} of {total} entries; match a credit with `holdfast suspense assign`, or"
         " send it back with `holdfast suspense return`"

@@ -5,6 +5,7 @@ import typer
 from holdfast.cli.commands.lists import list_suspense
 from holdfast.cli.running import add_command
 from workers.payment.statement_entries import commands
+from workers.payment.statement_entries.refund_commands import MatchRefund
 from workers.payment.statement_entries.return_commands import MatchReturn
 from workers.payout.refunds.commands import ResolveCreditReturn
 from workers.shops.bank_files.debit_commands import MatchFile
@@ -18,6 +19,7 @@ add_command(app, "combine", commands.CombineCredits)
 add_command(app, "split", commands.SplitCredit)
 add_command(app, "match-return", MatchReturn)
 add_command(app, "match-file", MatchFile)
+add_command(app, "match-refund", MatchRefund)
 add_command(app, "repay", commands.RepayDebt)
 add_command(app, "return", commands.ReturnCredit)
 add_command(app, "undo", commands.UndoMatch)

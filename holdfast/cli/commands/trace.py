@@ -285,6 +285,9 @@ def _print_trail(found: BankTrail, whereabouts: Sequence[Whereabouts]) -> None:
             for line in found.lines
         ],
     )
+    for sent in found.returns:
+        amount = money(sent["amount"], sent["currency"])
+        print_line(f"return {sent['end_to_end_id']} of {amount} to the payer is {sent['state']}")
     for file in found.files:
         print_line(f"{file['what']} file {file['file']}" + (f": {file['reason']}" if file["reason"] else ""))
     for subject in found.about:

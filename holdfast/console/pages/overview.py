@@ -92,6 +92,14 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.PROPOSALS: _Wording(
         "Approve or reject proposals", "Each needs a second operator.", "/approvals"
     ),
+    TaskKind.STATEMENTS_TO_ADD: _Wording(
+        "Add the bank's statement",
+        "Export it from your online banking, up to yesterday. Until then, buyers' transfers fund no orders.",
+        forms={
+            None: {"bank-files-add": "Add a statement"},
+            "may_be_quiet": {"bank-files-add": "Add a statement", "bank-account-quiet": "It had no entries"},
+        },
+    ),
     TaskKind.PAYMENTS_TO_TAKE: _Wording(
         "Take payments to the bank", "Upload their files to your online banking.", "/bank"
     ),
@@ -113,8 +121,11 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.FAILED_REFUNDS: _Wording(
         "Complete failed refunds",
-        "Send them again, or record that you paid the buyer another way.",
-        forms={None: {"refund-retry": "Retry", "refund-settle": "Settle by hand"}},
+        "Send them again, or record that you paid the buyer another way, and match that payment's debit.",
+        forms={
+            None: {"refund-retry": "Retry", "refund-settle": "Settle by hand"},
+            "paid": {"suspense-match-refund": "Match its debit"},
+        },
     ),
     TaskKind.CARD_REFUNDS: _Wording(
         "Follow up card refunds and chargebacks",

@@ -6,14 +6,18 @@ from typing import Final
 
 from starlette.responses import Response
 
+from banks.iso20022.payments.file_store import find_origin
 from holdfast.console.web import Visit, page
 from workers.query.listing.paging import page_of
 from workers.query.operators.form_figures import find_waiting_settlements
 from workers.query.receipts.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 from workers.query.records.orders import recent_since
 from workers.query.shops.deposits import find_missing_deposits
+from workers.shops.bank_files.payer_commands import ShowPayer
 
 _A_PAGE: Final = 20
+# In the name of a split credit's part, this follows the whole entry's name.
+_PART: Final = "~"
 # Lines of providers' settlements are resolved on their settlement's page.
 _EVERY_ENTRY: Final = SuspenseFilter(has_provider_lines=False)
 _LIKENESS: Final = {
@@ -48,6 +52,10 @@ def show_suspense(visit: Visit) -> Response:
         entries = find_suspense(connection, only, limit=_A_PAGE + 1, after=after, since=since)
         settlements = find_waiting_settlements(connection, {entry.amount_minor for entry in entries})
         deposits = find_missing_deposits(connection)
+        origins = {
+            entry.key: find_origin(connection, entry.bank_id, entry.statement_line.partition(_PART)[0])
+            for entry in entries
+        }
     return visit.render(
         "suspense",
         totals=totals,
@@ -57,8 +65,18 @@ def show_suspense(visit: Visit) -> Response:
         instalments=lambda entry, order: _instalments(entries, entry, order),
         settlements=settlements,
         deposits=deposits,
+        payer_accounts={key: origin[1] for key, origin in origins.items() if origin},
         is_filtered=only != _EVERY_ENTRY,
     )
+
+
+def show_payer(visit: Visit) -> Response:
+    """It is a POST because each look is logged. The name is in this response only."""
+    visit.require_enforced_logins()
+    bank = visit.need("bank")
+    entry = visit.need("id")
+    payer = visit.act().disclose(ShowPayer.decode({"bank": bank, "line": entry}))
+    return visit.render("payer", bank=bank, entry=entry, name=payer["name"])
 
 
 def _candidates(entry: SuspenseEntry) -> list[_Candidate]:
@@ -123,4 +141,4 @@ def _instalments(entries: Sequence[SuspenseEntry], entry: SuspenseEntry, order: 
     return lines if lines[1:] and entry.statement_line in lines else []
 
 
-ROUTES: Final = (page("/suspense", show_suspense),)
+ROUTES: Final = (page("/suspense", show_suspense), page("/suspense/payer", show_payer, "POST"))

@@ -39,6 +39,12 @@ operator_actions = Table(
     Index(None, "xact"),  # the action that explains a change in `safeguard_changes`
     # Finds the last full audit.
     Index("operator_actions_in_full_idx", "acted_at", postgresql_where=text("action = 'audited_in_full'")),
+    # Finds the refunds that were settled by hand, whose debits operators must match.
+    Index(
+        "operator_actions_manual_refunds_idx",
+        "acted_at",
+        postgresql_where=text("action = 'refund_settled_by_hand'"),
+    ),
     # The audit finds the action that explains a row, and a shop's terms at a time.
     *(
         Index(f"operator_actions_{key}_idx", text(f"(details ->> '{key}')"))

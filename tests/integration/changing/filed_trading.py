@@ -217,7 +217,13 @@ def refunds(market):
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "d-1", {"bert": 1_250}))
     shop.harness.send_buyer_requests(order_cancelled(shop.id, never))
     shop.pay(early)
+    by_hand = shop.refund(shop.paid(bert=900), bert=900)
+    market.send_back()
+    shop.run("refund settle", refund=by_hand)
+    debit = shop.entry(-900, kind="other")
+    market.run("book charge", bank="sim", line=debit)
     yield FEBRUARY
+    shop.run("suspense match-refund", bank="sim", line=debit, refund=by_hand)
     shop.refund(partly, bert=500)
 
 

@@ -3,9 +3,11 @@
 from typing import Annotated, ClassVar, Final
 from uuid import UUID
 
+from sqlalchemy import Connection
+
 from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
-from accounting.actions.command import Command
+from accounting.actions.command import WARNING, Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
@@ -13,6 +15,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
+from accounting.reconciliation.manual_refund_store import find_refund_fits
 from infra.postgres.deployment import Gate
 from workers.payment.statement_entries import splitting, suspense
 from workers.payment.statement_entries.part_store import Part
@@ -431,6 +434,16 @@ class _BookEntry(_EntryCommand):
     """A command that books an entry in the operator's own books."""
 
     category: ClassVar[BookedAs]
+
+    def facts(self, connection: Connection) -> Facts:
+        fits = [fit for fit in find_refund_fits(connection, lines=[self.line]) if fit.bank_id == self.bank]
+        if not fits:
+            return []
+        warning = (
+            f"This debit has the amount of the refund of order {fits[0].order_id}. If it paid that buyer,"
+            " match it to the refund instead."
+        )
+        return [(WARNING, warning)]
 
     def execute(self, context: Context) -> Result:
         category = self.category

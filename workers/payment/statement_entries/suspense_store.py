@@ -9,11 +9,11 @@ from sqlalchemy import Connection, case, func, select, text, update
 
 from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
-from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
+from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_or_booked_sql
 from infra.postgres.deployment import Gate
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
-from schemas.bank_line import CreditKind
+from schemas.bank_line import CreditKind, DebitKind
 
 _CREDIT: Final = bank_credits.c
 # Money sent back to a payer may bounce, and would then be in suspense next to the booked amount.
@@ -174,6 +174,15 @@ def find_owner(connection: Connection, credit_id: UUID) -> ShopId | None:
     return owner
 
 
+def find_open_credit(connection: Connection, bank_id: str, statement_line: str) -> str | None:
+    """Return the bank's entry of a credit in suspense, which for a part is the whole; None if it has left."""
+    query = select(func.coalesce(_CREDIT.part_of, _CREDIT.statement_line)).where(
+        _CREDIT.bank_id == bank_id, _CREDIT.statement_line == statement_line, text(IS_OPEN_CREDIT)
+    )
+    line: str | None = connection.scalar(query)
+    return line
+
+
 def find_matched_payment(connection: Connection, bank_id: str, statement_line: str) -> UUID | None:
     return connection.scalar(
         select(_CREDIT.payment_id).where(_CREDIT.bank_id == bank_id, _CREDIT.statement_line == statement_line)
@@ -292,4 +301,34 @@ def mark_as_return(connection: Connection, credit_id: UUID, end_to_end_id: str) 
         update(bank_credits)
         .filter_by(credit_id=credit_id)
         .values(kind=CreditKind.TRANSFER_RETURN.value, end_to_end_id=end_to_end_id, judged_at=None)
+    )
+
+
+class OutgoingDebit(NamedTuple):
+    """The columns of `bank_debits` that decide whether operators may have paid a refund with it."""
+
+    debit_id: UUID
+    amount_minor: int
+    currency: str
+    kind: str | None
+    end_to_end_id: str | None
+    cash_account: str | None
+    credit_id: UUID | None
+    booked_as: str | None
+
+
+def lock_outgoing_debit(connection: Connection, bank_id: str, statement_line: str) -> OutgoingDebit | None:
+    query = select(*bank_debits.c[OutgoingDebit._fields]).filter_by(
+        bank_id=bank_id, statement_line=statement_line
+    )
+    row = connection.execute(query.with_for_update()).one_or_none()
+    return None if row is None else OutgoingDebit(**row._asdict())
+
+
+def mark_as_transfer(connection: Connection, debit_id: UUID, end_to_end_id: str, *, now: datetime) -> None:
+    """Record that a locked debit confirms the transfer with this id, which the bank has never seen."""
+    connection.execute(
+        update(bank_debits)
+        .filter_by(debit_id=debit_id)
+        .values(booked_as=DebitKind.TRANSFER.value, end_to_end_id=end_to_end_id, judged_at=now)
     )

@@ -74,10 +74,10 @@ def reconcile_entries(
             reported = [line for line in matching if line.reported.came_back is came_back]
             outcomes += [_book(work, life, keys, reported, confirmed) for life, keys in known]
         entry_store.mark_compared(work.connection, [line.line_id for line in lines], confirmed, now=work.now)
-        work.post(_clear_from_suspense(line) for line in lines if line.line_id in confirmed)
+        work.post(clear_from_suspense(line) for line in lines if line.line_id in confirmed)
         for line in matching:
             if line.line_id in confirmed and instructions[line.end_to_end_id].left_no_account:
-                work.post(_assign_account(line))
+                work.post(assign_account(line))
     for outcome in outcomes:
         outcome.report()
     for line in lines:
@@ -151,7 +151,7 @@ def _book(
     return outcome
 
 
-def _clear_from_suspense(line: store.LockedEntry) -> Posting:
+def clear_from_suspense(line: store.LockedEntry) -> Posting:
     """Build the posting that clears an entry from suspense, since its instruction already booked the cash."""
     reported = line.reported
     kind = PostingKind.CREDIT_CLAIMED if reported.came_back else PostingKind.DEBIT_EXPLAINED
@@ -166,7 +166,7 @@ def _clear_from_suspense(line: store.LockedEntry) -> Posting:
     )
 
 
-def _assign_account(line: store.LockedEntry) -> Sequence[Posting]:
+def assign_account(line: store.LockedEntry) -> Sequence[Posting]:
     """Move the cash of an instruction posted without an account to the account of its statement line."""
     reported = line.reported
     if reported.cash_account is None:

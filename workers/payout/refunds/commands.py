@@ -16,7 +16,7 @@ from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
-from accounting.actions.command import Command
+from accounting.actions.command import WARNING, Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
@@ -25,6 +25,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
+from accounting.reconciliation.manual_refund_store import find_refund_fits, find_unmatched_attempts
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
 from ledger.event_ids import RefundOutcome, refund_outcome_id
 from ledger.ids import OrderId, ShopId, derive_id, refund_attempt_id, refund_part_id
@@ -85,7 +86,7 @@ class _FailedRefundCommand(RefundCommand):
         parts = store.find_refund_sellers(context.connection, refund.refund_key)
         return context.above_limit(BoundKind.REFUNDS, self.shop, parts, refund.currency)
 
-    def _report(self, context: Context, action: str, resolved: ResolvedRefund, text: str) -> Result:
+    def _record(self, context: Context, action: str, resolved: ResolvedRefund) -> None:
         details = {
             "shop": self.shop,
             "order": resolved.order_id,
@@ -97,6 +98,9 @@ class _FailedRefundCommand(RefundCommand):
             "currency": resolved.currency,
         }
         context.record(action, f"{self.shop}/{resolved.order_id}", details)
+
+    @staticmethod
+    def _report(resolved: ResolvedRefund, text: str) -> Result:
         return Result(
             {
                 "order": resolved.order_id,
@@ -114,19 +118,34 @@ class RetryRefund(_FailedRefundCommand):
     """
     Send a refund that the bank rejected or returned again, as a new transfer to the same account.
 
-    Any part that has been charged back in the meantime is deducted.
+    Any part that has been charged back in the meantime is deducted. While a debit in suspense has the
+    refund's amount, it needs two operators: somebody may have paid the buyer by hand.
     """
 
     policy = Policy("refund retry", Approval.TWO_ABOVE_LIMIT, "a refund")
     example = "--shop acme --refund r-1 --why 'ticket 4711'"
     button = "send the refund again"
     form = Form("Retry a refund", either=("refund", "dispute"))
+    confirms_warnings = True
+
+    def facts(self, connection: Connection) -> Facts:
+        warning = (
+            "Debit {} in suspense has this refund's amount. If it paid the buyer, a retry pays them twice:"
+            " match it to the refund instead."
+        )
+        return [(WARNING, warning.format(line)) for line in self._find_fitting_debits(connection)]
+
+    def _find_fitting_debits(self, connection: Connection) -> list[str]:
+        own = (self.shop, self.origin, self.refund_id)
+        fits = find_refund_fits(connection)
+        return [fit.statement_line for fit in fits if (fit.shop_id, fit.origin, fit.refund_id) == own]
 
     def required_approval(self, context: Context) -> str | None:
         context.require_shop(self.shop)
-        return self._above_limit(
-            context, _lock_to_retry(context.work, self.shop, self.origin, self.refund_id)
-        )
+        refund = _lock_to_retry(context.work, self.shop, self.origin, self.refund_id)
+        if self._find_fitting_debits(context.connection):
+            return "retrying a refund that a debit in suspense may have paid"
+        return self._above_limit(context, refund)
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
@@ -136,7 +155,8 @@ class RetryRefund(_FailedRefundCommand):
             if resolved.state is RefundState.READY
             else "waits until its order's funded amount is known, and is then resubmitted"
         )
-        return self._report(context, "refund_retried", resolved, f"{text} as {resolved.end_to_end_id}")
+        self._record(context, "refund_retried", resolved)
+        return self._report(resolved, f"{text} as {resolved.end_to_end_id}")
 
 
 class SettleRefund(_FailedRefundCommand):
@@ -144,7 +164,8 @@ class SettleRefund(_FailedRefundCommand):
     Record that you paid a failed refund outside Holdfast, and notify the shop that it is settled.
 
     This sends no money. Pay the buyer first, from the bank account that holds the order's money. In --why,
-    state how you paid and under which reference.
+    state how you paid and under which reference. When the statement has the payment's debit, match it with
+    `suspense match-refund`.
 
     It also ends a card refund that the shop will not make at its provider. The shop must repay the buyer
     itself, and the reserved amount goes to its platform balance, payable after 14 days. That always needs two
@@ -163,10 +184,19 @@ class SettleRefund(_FailedRefundCommand):
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
+        resolved = self.settle(context)
+        text = "is booked as refunded"
+        if find_unmatched_attempts(context.connection, resolved.refund_key):
+            text += "; when the statement has its debit, match that to the refund in suspense"
+        return self._report(resolved, text)
+
+    def settle(self, context: Context) -> ResolvedRefund:
+        """Settle the refund, and log that."""
         resolved = settle_refund_by_hand(
             context.work, shop_id=self.shop, origin=self.origin, refund_id=self.refund_id
         )
-        return self._report(context, "refund_settled_by_hand", resolved, "is booked as refunded")
+        self._record(context, "refund_settled_by_hand", resolved)
+        return resolved
 
 
 class ResolveRefund(ResolveInstruction):
@@ -315,7 +345,7 @@ def _record_reimbursement(work: UnitOfWork, refund: store.LockedRefund) -> None:
 
 
 def _lock_to_retry(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: str) -> store.LockedRefund:
-    refund = _lock(work, shop_id, origin, refund_id)
+    refund = lock_refund(work, shop_id, origin, refund_id)
     _require_failed(refund)
     if not refund.amount_minor:
         raise CommandFailed("a chargeback has already repaid the buyer in full: there is nothing to send")
@@ -323,7 +353,7 @@ def _lock_to_retry(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: st
 
 
 def _lock_to_settle(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: str) -> store.LockedRefund:
-    refund = _lock(work, shop_id, origin, refund_id)
+    refund = lock_refund(work, shop_id, origin, refund_id)
     if refund.is_card:
         _require_unreported(work, refund)
     else:
@@ -343,7 +373,8 @@ def _lock_to_settle(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: s
     return refund
 
 
-def _lock(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: str) -> store.LockedRefund:
+def lock_refund(work: UnitOfWork, shop_id: ShopId, origin: str, refund_id: str) -> store.LockedRefund:
+    """Lock a refund and its payment; raise `CommandFailed` if there is none."""
     refund = store.lock_with_payment(work.connection, shop_id, origin, refund_id)
     if refund is None:
         raise CommandFailed(f"shop {shop_id} has no refund of {origin} {refund_id}")

@@ -18,6 +18,7 @@ from accounting.facts import (
     left_of_hold_sql,
 )
 from accounting.journal.account_statements import final_from
+from accounting.reconciliation.opening_store import sum_opening_additions
 from accounting.reconciliation.store import find_operating_accounts
 from infra.postgres.engine import read_now
 from ledger.accounts import ASSET_KINDS, AccountKind
@@ -49,6 +50,12 @@ class Totals:
     bank_cash: int
     # The part of `held` whose orders are not funded yet. Nobody is owed it, and it is not at the bank.
     unfunded: int
+    # What the accounts' opening balances add to `bank_cash`.
+    opening: int
+
+    @property
+    def cash_at_bank(self) -> int:
+        return self.bank_cash + self.opening
 
     @property
     def held_funded(self) -> int:
@@ -81,6 +88,7 @@ def read_totals(connection: Connection, parts: IncomingParts) -> list[Totals]:
     ):
         balances[row.currency][row.account] = int(-row.net if row.account in ASSET_KINDS else row.net)
     accounts = [name for name in Totals.__slots__ if name in set(AccountKind) - {AccountKind.INCOMING}]
+    openings = sum_opening_additions(connection)
     totals = []
     for currency, balance in sorted(balances.items()):
         incoming_minor = balance["incoming"] - parts.borne[currency]
@@ -92,6 +100,7 @@ def read_totals(connection: Connection, parts: IncomingParts) -> list[Totals]:
                 **{name: balance[name] for name in accounts},
                 incoming=max(0, incoming_minor),
                 unfunded=max(0, unfunded_minor),
+                opening=openings[currency],
             )
         )
     return totals

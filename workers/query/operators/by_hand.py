@@ -1,18 +1,18 @@
 """What waits for operators who bank by hand. Nobody works on a weekend, so waits count business days only."""
 
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import date, datetime
+from typing import Final
 
 from sqlalchemy import Connection, text
 
 from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from banks.iso20022.calendar_store import find_days_by_hand
-from banks.iso20022.calendars import BankDays
 from banks.iso20022.payments.take_store import WaitingPayments, find_waiting_payments
-from banks.iso20022.payments.upload_store import pending_files_sql
 from infra.postgres.engine import read_now
 from infra.postgres.references import comparable_sql
 from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
+from workers.shops.bank_accounts.store import QUIET_DAYS_CONFIRMED
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,29 +43,62 @@ def find_oldest_proposal(connection: Connection, *, adds_statements: bool) -> da
     return proposed_at
 
 
-def find_export_due_since(connection: Connection, days: BankDays) -> datetime | None:
-    """
-    Return the end of the first business day that no statement of some client account covers.
+@dataclass(frozen=True, slots=True)
+class DueStatement:
+    """A client account's business days that have ended, and of which Holdfast knows nothing."""
 
-    A bank that leaves out quiet days may have nothing to export, so there only a day with a payment counts.
+    bank_id: str
+    account: str
+    currency: str
+    first_day: date
+    last_day: date
+    # The end of the first day, from which it can be exported.
+    since: datetime
+    # Whether the bank exports nothing for a day without entries.
+    skips_quiet_days: bool
+
+
+_COVERED: Final = f"""
+    SELECT a.bank_id, a.account, a.currency, NOT c.every_business_day AS skips_quiet_days, greatest(
+        coalesce((SELECT max(last_day) FROM bank_statements
+                  WHERE (bank_id, account_key) = (a.bank_id, a.account_key)),
+                 a.opening_day, CAST(a.added_at AS date) - 1),
+        a.opening_day,
+        (SELECT max(CAST(details ->> 'through' AS date)) FROM operator_actions
+         WHERE (subject, action) = (a.bank_id, '{QUIET_DAYS_CONFIRMED}') AND NOT c.every_business_day
+           AND {comparable_sql("(details ->> 'account')")} = a.account_key)) AS day
+    FROM bank_accounts AS a JOIN connector.calendars AS c ON c.bank_id = a.bank_id
+    WHERE a.ended_at IS NULL AND a.purpose = 'clients' AND c.by_hand IS NOT NULL
+    ORDER BY day, a.account_key
+"""
+
+
+def find_due_statements(connection: Connection, now: datetime) -> list[DueStatement]:
     """
-    rows = connection.execute(
-        text(f"""
-            SELECT CASE WHEN c.every_business_day THEN covered.day + 1 ELSE (
-                SELECT min(execution_day)
-                FROM ({pending_files_sql("account, execution_day, upload_stage")}) AS f
-                WHERE {comparable_sql("f.account")} = a.account_key AND f.upload_stage = 'submitted'
-                  AND f.execution_day > covered.day) END
-            FROM bank_accounts AS a JOIN connector.calendars AS c ON c.bank_id = a.bank_id
-            CROSS JOIN LATERAL (
-                SELECT coalesce(max(last_day), CAST(a.added_at AS date) - 1) AS day FROM bank_statements
-                WHERE (bank_id, account_key) = (a.bank_id, a.account_key)
-            ) AS covered
-            WHERE a.ended_at IS NULL AND a.purpose = 'clients' AND c.by_hand IS NOT NULL
-        """)
-    )
-    first_day = min(filter(None, rows.scalars()), default=None)
-    return None if first_day is None else days.end_of(days.next_business_day(first_day))
+    Return the accounts whose statement operators are to add, the longest due first.
+
+    Buyers' transfers are known only from statements, so a bank that leaves out quiet days is asked about too.
+    """
+    days = find_days_by_hand(connection)
+    if days is None:
+        return []
+    today = now.astimezone(days.zone).date()
+    due = []
+    for row in connection.execute(text(_COVERED)):
+        lacking = [*days.business_days(after=row.day, before=today)]
+        if lacking:
+            due.append(
+                DueStatement(
+                    bank_id=row.bank_id,
+                    account=row.account,
+                    currency=row.currency,
+                    first_day=lacking[0],
+                    last_day=lacking[-1],
+                    since=days.end_of(lacking[0]),
+                    skips_quiet_days=row.skips_quiet_days,
+                )
+            )
+    return due
 
 
 def find_oldest_transfer(connection: Connection) -> datetime | None:

@@ -20,6 +20,11 @@ from accounting.facts import (
     owes_money_sql,
 )
 from accounting.journal.balances import IS_SELLERS_POSTING
+from accounting.reconciliation.manual_refund_store import (
+    UNMATCHED_MANUAL_REFUNDS,
+    fitting_debits_sql,
+    is_overdue_sql,
+)
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import is_replaced_sql
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
@@ -28,6 +33,7 @@ from accounting.safeguarding.shortfall_store import find_shortfalls
 from banks.iso20022.payments.file_store import WAITS_IN_OUT
 from banks.iso20022.payments.gate_store import is_stopped_sql
 from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql, waits_in_out_sql
+from infra.postgres.engine import read_now
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from workers.payout.gate.store import AWAITS_REVIEW
@@ -35,7 +41,12 @@ from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.payout.withdrawals.reviews.decisions import summarize
 from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page
-from workers.query.operators.by_hand import PaymentsToTake, find_payments_to_take
+from workers.query.operators.by_hand import (
+    DueStatement,
+    PaymentsToTake,
+    find_due_statements,
+    find_payments_to_take,
+)
 from workers.query.records.disputes import has_deduction_sql, lacks_line_sql
 from workers.query.records.unnamed_losses import OPEN_UNNAMED_LOSSES
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
@@ -62,6 +73,7 @@ class TaskKind(StrEnum):
     PAUSED_RELEASES = "paused_releases"
     UNPROCESSED = "unprocessed"
     PROPOSALS = "proposals"
+    STATEMENTS_TO_ADD = "statements_to_add"
     PAYMENTS_TO_TAKE = "payments_to_take"
     UNKNOWN_TRANSFERS = "unknown_transfers"
     REVIEWS = "reviews"
@@ -303,6 +315,29 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         detail="'refund ' || refund_id || coalesce(': ' || reason, '')",
         target=_REFUND,
         **_MONEY | {"amount": left_of_refund_sql("t")},
+    )
+    + " UNION ALL "
+    + _cases(
+        f"""({UNMATCHED_MANUAL_REFUNDS}) AS t CROSS JOIN LATERAL (
+                SELECT count(*) AS debits, min(bank_id) AS bank_id, min(statement_line) AS line,
+                       max(booked_as) AS booked_as
+                FROM ({fitting_debits_sql("t")}) AS fitting) AS d
+            WHERE (d.debits > 0 OR {is_overdue_sql("t")}) AND EXISTS (
+                SELECT FROM bank_accounts AS a
+                WHERE (a.currency, a.purpose) = (t.currency, 'clients') AND a.added_at <= t.settled_at)""",
+        "settled_at",
+        "end_to_end_id",
+        what="'order'",
+        id="order_id",
+        detail="""'refund ' || refund_id || ' was paid by hand: ' || CASE debits
+            WHEN 0 THEN 'no debit has its amount'
+            WHEN 1 THEN 'debit ' || line || ' has its amount'
+                        || coalesce(', and is booked as ' || replace(booked_as, '_', ' '), '')
+            ELSE debits || ' debits have its amount' END""",
+        variant="'paid'",
+        target=f"""{_REFUND} || CASE debits WHEN 1 THEN {_object(bank="d.bank_id", entry="line")}
+                                ELSE {_object()} END""",
+        **_MONEY,
     ),
     TaskKind.CARD_REFUNDS: _cases(
         f"""refunds AS t JOIN payments AS p USING (payment_id)
@@ -603,6 +638,8 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
         tasks.append(
             Task(kind=TaskKind.PAYMENTS_TO_TAKE, count=count, since=to_take.waiting.since, to_take=to_take)
         )
+    if due := find_due_statements(connection, read_now(connection)):
+        tasks.append(Task(kind=TaskKind.STATEMENTS_TO_ADD, count=len(due), since=due[0].since))
     by_kind = {task.kind: task for task in tasks if task.count}
     return [by_kind[kind] for kind in TaskKind if kind in by_kind]
 
@@ -624,6 +661,8 @@ def find_cases(
                 for currency, shortfall_minor in shortfalls
             ]
         )
+    if kind is TaskKind.STATEMENTS_TO_ADD:
+        return Page([*map(_statement_case, find_due_statements(connection, read_now(connection)))])
     if kind is TaskKind.PAYMENTS_TO_TAKE:
         # They are taken together, so there is no case to choose.
         return Page([])
@@ -634,6 +673,16 @@ def find_cases(
     return Page(
         _add_warnings(connection, found.items) if kind is TaskKind.REVIEWS else found.items, found.next
     )
+
+
+def _statement_case(due: DueStatement) -> Mapping[str, Any]:
+    days = str(due.last_day) if due.first_day == due.last_day else f"{due.first_day} to {due.last_day}"
+    return dict.fromkeys((*_TEXT_COLUMNS, "amount")) | {
+        "since": due.since,
+        "detail": f"{due.currency} account …{due.account[-4:]} at {due.bank_id}: {days}",
+        "variant": "may_be_quiet" if due.skips_quiet_days else None,
+        "target": {"bank": due.bank_id, "account": due.account, "through": str(due.last_day)},
+    }
 
 
 def _add_warnings(connection: Connection, cases: Sequence[Mapping[Any, Any]]) -> list[Mapping[Any, Any]]:

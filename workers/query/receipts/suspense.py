@@ -1,5 +1,6 @@
 """Statement entries in suspense, with the orders that they may belong to."""
 
+from collections import defaultdict
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -22,6 +23,7 @@ from sqlalchemy import (
 )
 
 from accounting.facts import is_unpaid_sql
+from accounting.reconciliation.manual_refund_store import RefundFit, find_refund_fits
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_files
 from infra.postgres.references import comparable_sql
@@ -36,7 +38,7 @@ from infra.postgres.tables import (
 from ledger.ids import OrderId, ShopId
 from workers.query.listing.filters import equal_to
 from workers.query.listing.paging import follows
-from workers.query.receipts.quoted_orders import QuotedOrder, find_quoted_orders
+from workers.query.receipts.quoted_orders import QuotedOrder, QuotingEntry, find_quoted_orders
 from workers.query.receipts.reference_hints import likeness
 from workers.query.receipts.returned_transfers import QuotingCredit, SentTransfer, find_returned_transfers
 from workers.shops.bank_files.debit_store import find_debits_in_suspense
@@ -71,7 +73,7 @@ _WAITING: Final = f"""
     SELECT shop_id, order_id, bank_reference, amount_minor, currency, received_at,
            row_number() OVER (PARTITION BY shop_id, amount_minor, currency ORDER BY received_at) AS place
     FROM payments
-    WHERE state = 'received' AND {is_unpaid_sql("payments")}
+    WHERE state = 'received' AND {is_unpaid_sql("payments")} AND provider IS NULL
       AND (amount_minor, currency) IN (SELECT amount_minor, currency FROM open_ WHERE kind = 'credit')
       AND received_at >= (SELECT min(received_at) FROM open_) - CAST(:apart AS interval)
       AND received_at >= :since
@@ -92,7 +94,7 @@ _WITH_HINTS: Final = f"""
             SELECT shop_id, order_id, bank_reference, amount_minor, received_at FROM payments
             WHERE reference_key = {comparable_sql("open_.bank_reference")}
               AND state = 'received' AND {is_unpaid_sql("payments")}
-              AND currency = open_.currency
+              AND currency = open_.currency AND provider IS NULL
             ORDER BY received_at LIMIT 200
         ) AS found
         WHERE open_.kind = 'credit' AND shop_id = coalesce(open_.shop_id, shop_id)
@@ -145,12 +147,14 @@ class SuspenseEntry:
     # Unfunded orders of about that time with the same amount, as `shop/order`; the owner's only, if known.
     fits: list[str]
     hints: list[Hint]
-    # Every order whose whole reference is in the entry's reference or text, paid or not.
+    # Every order whose whole reference or id is in the entry's reference or text, paid or not.
     quoted: list[QuotedOrder]
     # Our transfers that the credit may return, because it quotes the start of their ids.
     transfers: list[SentTransfer]
     # The payment files that the debit may have paid, by its amount alone.
     files: list[FittingFile]
+    # The refunds that operators may have paid with the debit by hand, by its amount alone.
+    refunds: list[RefundFit]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -271,7 +275,8 @@ def find_suspense(
     query = text(_WITH_HINTS).columns().add_cte(page.limit(limit).offset(offset).cte("open_"), waiting)
     rows = connection.execute(query, {"apart": _MAX_APART, "since": since}).mappings().all()
     texts = [(row["bank_reference"], row["text"] or "") if row["kind"] == "credit" else () for row in rows]
-    quoted = find_quoted_orders(connection, texts)
+    amounts = [row["amount_minor"] for row in rows]
+    quoted = find_quoted_orders(connection, [*map(QuotingEntry, texts, amounts)])
     credits_ = [
         QuotingCredit(
             entry_texts and (*entry_texts, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"]
@@ -281,8 +286,17 @@ def find_suspense(
     debit_lines = [row["statement_line"] for row in rows if row["kind"] == "debit"]
     debits = find_debits_in_suspense(connection, lines=debit_lines) if debit_lines else []
     files = find_fitting_files(connection, debits, with_ended=True)
+    refunds = defaultdict(list)
+    for fit in find_refund_fits(connection, lines=debit_lines) if debit_lines else ():
+        refunds["debit", fit.bank_id, fit.statement_line].append(fit)
     return [
-        _with_hints(orders, transfers=transfers, files=files.get(row["statement_line"], []), **row)
+        _with_hints(
+            orders,
+            transfers=transfers,
+            files=files.get(row["statement_line"], []),
+            refunds=refunds[row["kind"], row["bank_id"], row["statement_line"]],
+            **row,
+        )
         for row, orders, transfers in zip(
             rows, quoted, find_returned_transfers(connection, credits_), strict=True
         )
@@ -306,12 +320,13 @@ def _with_hints(
     fits = [
         f"{order['shop']}/{order['order']}" for order in orders if order["amount"] == entry["amount_minor"]
     ]
-    others = [order for order in orders if order not in payable]
+    quoted_ids = {(order["shop"], order["order"]) for order in payable}
+    others = [order for order in orders if (order["shop"], order["order"]) not in quoted_ids]
     hints = []
     for order in (*payable, *others):
         like = likeness(reference, order["reference"]) or likeness(remittance_text, order["reference"])
-        if like:
-            hints.append(Hint(**order, like=like))
+        if like or order in payable:
+            hints.append(Hint(**order, like=like or "within"))
     return SuspenseEntry(**entry, fits=fits[:_HINTS], hints=hints[: max(_HINTS, len(payable))], quoted=quoted)
 
 

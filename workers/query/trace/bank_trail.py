@@ -37,6 +37,8 @@ class BankTrail:
     lines: list[Row]
     statements: list[Row]
     files: list[Row]
+    # The transfers that send these credits back from suspense to their payers, oldest first.
+    returns: list[Row]
 
 
 def trace_entry(connection: Connection, bank: str, entry: str) -> BankTrail | None:
@@ -78,6 +80,18 @@ def _trail(connection: Connection, about: list[Row], instruction: Row | None, li
         lines=lines,
         statements=_find_statements_of(connection, lines),
         files=files,
+        returns=_find_returns_of(connection, lines),
+    )
+
+
+def _find_returns_of(connection: Connection, lines: Sequence[Row]) -> list[Row]:
+    return read_rows(
+        connection,
+        f"""
+        SELECT t.end_to_end_id, t.amount_minor AS amount, t.currency, {_SENT} FROM credit_returns AS t
+        WHERE t.credit_id = ANY(CAST(:ids AS uuid[])) AND t.refund_key IS NULL ORDER BY t.created_at
+        """,
+        {"ids": [line["id"] for line in lines]},
     )
 
 

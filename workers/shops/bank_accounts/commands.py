@@ -17,6 +17,7 @@ from accounting.actions.result import Result
 from accounting.amounts import Amount, money
 from accounting.day_close.checks import OPENING_BALANCE_NOTE
 from accounting.errors import BadUsage, CommandFailed
+from banks.iso20022.calendar_store import find_calendar, find_days_by_hand
 from ledger.references import comparable
 from schemas.bank_numbers import STRICT_BIC
 from schemas.fields import MAX_AMOUNT_MINOR
@@ -224,6 +225,46 @@ class AssignCash(_AccountCommand):
         return Result(
             details | {"bank": self.bank, "again": not is_new},
             f"{money(amount_minor, currency)} is assigned to account {self.account} of bank {self.bank}",
+        )
+
+
+class ConfirmQuietDays(_AccountCommand):
+    """
+    Confirm that an account had no entries since its last statement, at a bank that exports no such days.
+
+    This ends the to-do item for those days, and nothing else: if they had entries, a later export books them.
+    """
+
+    policy = Policy("bank account quiet", Approval.ONE)
+    example = "house DE89370400440532013000 --through 2026-12-14"
+    form = Form(
+        "Confirm days without entries",
+        "Check in your online banking that the account had no entries since its last statement. If it had"
+        " any, a later export still books them.",
+        labels={"through": "Up to and including"},
+    )
+
+    through: Annotated[fields.Day, Option(metavar="DAY", help="The last day without entries.")]
+
+    def execute(self, context: Context) -> Result:
+        connection = context.connection
+        account = self._lock_registered(connection)["account"]
+        days = find_days_by_hand(connection)
+        calendar = find_calendar(connection, self.bank)
+        if days is None or calendar is None:
+            raise CommandFailed(f"operators add no statements of bank {self.bank}: see `bank.by_hand`")
+        if calendar.every_business_day:
+            raise CommandFailed(
+                f"bank {self.bank} issues a statement for each business day, so add that. If it leaves out"
+                " days without entries, set `statements.every_business_day = false` in its profile"
+            )
+        if days.end_of(self.through) > context.now:
+            raise CommandFailed(f"--through: {self.through} has not ended at the bank: give an earlier day")
+        details = {"account": account, "through": self.through}
+        context.record(store.QUIET_DAYS_CONFIRMED, self.bank, details)
+        return Result(
+            details | {"bank": self.bank},
+            f"account {account} had no entries up to and including {self.through}",
         )
 
 

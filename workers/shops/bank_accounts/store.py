@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import date, datetime
-from typing import TypedDict, cast
+from typing import Final, TypedDict, cast
 
 from sqlalchemy import Connection, Table, func, insert, select, text, update
 
@@ -21,6 +21,9 @@ _ACCOUNTS = select(
     bank_accounts.c.added_at,
     bank_accounts.c.ended_at,
 )
+
+# The action with which operators answer that an account had no entries through a day.
+QUIET_DAYS_CONFIRMED: Final = "quiet_days_confirmed"
 
 
 class RegisteredAccount(TypedDict):

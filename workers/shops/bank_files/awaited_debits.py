@@ -1,8 +1,9 @@
 """
-Debits that fit a pending payment file, and so count as missing money only after one business day.
+Debits that fit a pending payment file or a refund, and count as missing only after one business day.
 
 Payments of 10.00 and 20.00 are debited as 30.00 under another id. Until operators assign that debit, the
-sellers are still owed the 30.00, so the day would find them missing and pause all payouts.
+sellers are still owed the 30.00, so the day would find them missing and pause all payouts. The same holds for
+the debit of a failed refund that operators have paid by hand.
 """
 
 from collections import Counter
@@ -12,6 +13,7 @@ from typing import Final
 
 from sqlalchemy import Connection
 
+from accounting.reconciliation.manual_refund_store import RefundFit, find_refund_fits
 from banks.iso20022.calendar_store import find_paying_calendar
 from banks.iso20022.calendars import BankDays
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_files
@@ -27,6 +29,7 @@ def leave_out_waiting(connection: Connection, due: Sequence[tuple[str, date]]) -
     if not due:
         return []
     awaited = [(debit.currency, debit.day) for debit in _find_awaited(connection)]
+    awaited += [(fit.currency, fit.day) for fit in _find_awaited_refunds(connection)]
     awaited += find_unbooked_assignments(connection, min(day for _, day in due) - _LONGEST_WAIT)
     return [
         (currency, day)
@@ -37,8 +40,11 @@ def leave_out_waiting(connection: Connection, due: Sequence[tuple[str, date]]) -
 
 def sum_awaited_debits(connection: Connection) -> Counter[str]:
     """Return the sum of the awaited debits by currency, in minor units."""
+    # `find_shortfalls` itself allows for the refunds that are settled.
+    of_refunds = [fit for fit in _find_awaited_refunds(connection) if not fit.is_settled]
+    debits: list[UnexplainedDebit | RefundFit] = [*_find_awaited(connection), *of_refunds]
     sums_minor = Counter[str]()
-    for debit in _find_awaited(connection):
+    for debit in {debit.statement_line: debit for debit in debits}.values():
         sums_minor[debit.currency] += debit.amount_minor
     return sums_minor
 
@@ -53,6 +59,23 @@ def _find_awaited(connection: Connection) -> list[UnexplainedDebit]:
     debits = [debit for debit in recent if debit.received_at and now < waits_until(debit.received_at, days)]
     fitting = find_fitting_files(connection, debits, with_ended=False)
     return [debit for debit in debits if any(fit.state == "pending" for fit in fitting[debit.statement_line])]
+
+
+def _find_awaited_refunds(connection: Connection) -> list[RefundFit]:
+    """Return the debits of the last business day that fit a refund, each with a refund of its own."""
+    fits = find_refund_fits(connection)
+    if not fits:
+        return []
+    now = read_now(connection)
+    days = find_paying_calendar(connection).days
+    paired: dict[tuple[str, str], RefundFit] = {}
+    refunds = set()
+    for fit in fits:
+        refund = (fit.shop_id, fit.origin, fit.refund_id)
+        if refund not in refunds and (fit.bank_id, fit.statement_line) not in paired:
+            paired[fit.bank_id, fit.statement_line] = fit
+            refunds.add(refund)
+    return [fit for fit in paired.values() if now < waits_until(fit.received_at, days)]
 
 
 def waits_until(received_at: datetime, days: BankDays) -> datetime:

@@ -686,6 +686,15 @@ def a_debit_without_our_ids(world):
     return "sim", add_debit_without_ids(world.harness, 6_543), "--file", file
 
 
+@case("suspense match-refund")
+def a_refund_paid_by_hand(world):
+    world.refund(REJECTED)
+    amount = world.harness.value("SELECT amount_minor FROM refunds WHERE shop_id = :shop", shop=world.shop)
+    debit = debit_data(order_data(), amount=amount, bank_reference="", kind="other")
+    world.harness.send_bank_events(bank_debited(debit))
+    return "sim", debit["statement_line"], "--shop", world.shop, "--refund", "r-1"
+
+
 @case("suspense match-return")
 def a_return_with_a_shortened_id(world):
     with world.at_a_bank(SETTLED) as harness:

@@ -11,10 +11,10 @@ from sqlalchemy import text as sql
 from holdfast.cli.app import main
 from holdfast.launcher.catalogue import PROCESSES
 from infra.postgres.roles import role_name
-from tests.integration.holdfast.console.books import ACCOUNT
+from tests.integration.holdfast.console.books import ACCOUNT, an_order
 from tests.integration.holdfast.console.chores import a_credit, add_suspense, unpaid_orders
 from tests.workflow_support.cards import CardShop, line, missing_deposit
-from tests.workflow_support.events import bank_credited, credit_data
+from tests.workflow_support.events import bank_credited, credit_data, order_paid
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from tests.workflow_support.schemas import schema_variable
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
@@ -208,3 +208,40 @@ def test_suspense_page_lists_every_quoted_order_in_any_state_or_spelling(office,
     assert "Quoted as LANTERN-400, but already paid or cancelled" in shown
     assert "The credit is 0.50 EUR short of them all" in shown
     assert "Split" not in shown
+
+
+def test_suspense_page_shows_only_the_order_whose_id_the_text_quotes(office, ada):
+    unpaid_orders(office.harness, **{f"o_{number}": 1_999 for number in (*range(4101, 4108), 410)})
+    for name, text in {"L-880": "Bestellung o-4107", "L-881": "BESTELLUNG NR.O-4107,DANKE"}.items():
+        a_credit(office.harness, name, 1_999, text=text)
+        page = ada.read(f"/suspense?id={name}")
+        assert "What it may pay o-4107 of lantern Quoted as o-4107 19.99 EUR Match Match another" in page
+        assert entry(office, name).hints[0].order == "o-4107"
+
+
+def test_bare_number_is_taken_for_an_order_id_only_with_the_orders_amount(office):
+    order = an_order("2031", {"s-4": 2_345}, bank_reference="LANTERN-XMAS")
+    office.harness.send_orders(order_paid("lantern", order))
+    a_credit(office.harness, "L-882", 2_345, text="order 2031")
+    a_credit(office.harness, "L-883", 2_346, text="Christmas 2031")
+    assert [order.order for order in entry(office, "L-882").quoted] == ["2031"]
+    assert entry(office, "L-883").quoted == []
+
+
+def test_suspense_page_offers_no_card_order(office, ada):
+    order = CardShop(office.harness, currency="EUR").order(7_321)
+    a_credit(office.harness, "L-884", 7_321)
+    a_credit(office.harness, "L-885", 7_321, text=f"order {order['order_id']}")
+    for name in ("L-884", "L-885"):
+        assert "No recent unpaid order" in ada.read(f"/suspense?id={name}")
+
+
+def test_credit_page_shows_its_return(office, ada):
+    a_credit(office.harness, "L-886", 1_234)
+    assert "Return to the payer" not in ada.read("/entry?bank=sim&id=L-886")
+    proposal = ada.run("/actions/return?bank=sim&entry=L-886", why="unwanted")
+    with office.logged_in(office.ben) as ben:
+        ben.approve(proposal.url.params["id"], office.ben.password)
+    sent = office.harness.value("SELECT end_to_end_id FROM credit_returns WHERE amount_minor = 1234")
+    page = ada.read("/entry?bank=sim&id=L-886")
+    assert re.search(rf"Return to the payer .* {sent} .* 12\.34 EUR", page)

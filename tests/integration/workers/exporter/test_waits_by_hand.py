@@ -10,11 +10,13 @@ from sqlalchemy import text
 from banks.iso20022.watch import report_problems, statement_problems
 from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import statement_closed, statement_data
 from tests.workflow_support.takes import connector_by_hand, switch, take
 from workers.exporter import by_hand
 from workers.exporter.todo import read_todo_gauges
 from workers.query.operators.tasks import Overdue, Task, TaskKind
+from workers.shops.bank_accounts.commands import ConfirmQuietDays
 
 HOUR = 3_600
 FRIDAY = date(2026, 12, 11)
@@ -93,11 +95,9 @@ def test_wait_gauge_for_fridays_missing_bank_export_starts_counting_on_monday(co
     assert gauges(at(13, 23))[wait] == 0
     assert gauges(at(15, 1))[wait] == 25 * HOUR
     connector.execute("UPDATE connector.calendars SET every_business_day = false")
-    assert gauges(at(15, 1))[wait] == 0
-    connector.pay("w-1")
-    take(harness, connector)
-    harness.execute("UPDATE connector.payment_files SET execution_day = :day", day=FRIDAY)
     assert gauges(at(15, 1))[wait] == 25 * HOUR
+    execute(harness, ConfirmQuietDays(bank="haus", account=iso.OURS, through=str(FRIDAY)))
+    assert gauges(at(15, 1))[wait] == 1 * HOUR
 
 
 def test_missing_statement_age_skips_the_easter_holidays(connector, monkeypatch):

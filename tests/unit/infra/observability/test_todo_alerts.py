@@ -19,6 +19,10 @@ _OWN_RULES = {
     TaskKind.PAUSED_RELEASES: ("HoldfastReleasesPaused", {"holdfast_release_pause_seconds": _TWO_DAYS}),
     TaskKind.UNPROCESSED: ("HoldfastRequestsNotExecuted", {}),
     TaskKind.PROPOSALS: ("HoldfastProposalWaits", {}),
+    TaskKind.STATEMENTS_TO_ADD: (
+        "HoldfastBankingByHandWaits",
+        {'holdfast_by_hand_wait_seconds{what="exports"}': _TWO_DAYS},
+    ),
     TaskKind.PAYMENTS_TO_TAKE: (
         "HoldfastBankingByHandWaits",
         {'holdfast_by_hand_wait_seconds{what="payments"}': _TWO_DAYS},

@@ -65,7 +65,7 @@ groups:
       - alert: HoldfastTodoOverdue
         expr: |-
           max by (kind) (holdfast_todo_oldest_seconds{
-            kind!~"shortfall|payments_to_take|deliveries",
+            kind!~"shortfall|payments_to_take|statements_to_add|deliveries",
             kind!~"data_loss|failed_audit|stopped_processes|unreconciled|paused|paused_releases|unprocessed",
             kind!~"proposals|reviews|failed_refunds|card_refunds|suspense|disputes|full_queues|webhooks",
             installation=""
