@@ -91,6 +91,7 @@ nav:
           - finance/reconcile.md
           - finance/safeguarding.md
       - Cases:
+          - finance/refund-a-buyer.md
           - finance/unmatched-credits.md
           - finance/partial-chargebacks.md
           - finance/record-deliveries.md

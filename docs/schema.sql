@@ -4299,6 +4299,8 @@ CREATE INDEX inbox_received_at_idx ON public.inbox USING brin (received_at) WITH
 
 CREATE INDEX losses_waiting_idx ON public.losses USING btree (waits_since) WHERE (waits_since IS NOT NULL);
 
+CREATE INDEX operator_actions_card_refunds_idx ON public.operator_actions USING btree (acted_at) WHERE ((details ->> 'provider_total'::text) IS NOT NULL);
+
 CREATE INDEX operator_actions_claim_id_idx ON public.operator_actions USING btree (((details ->> 'claim_id'::text)));
 
 CREATE INDEX operator_actions_credit_id_idx ON public.operator_actions USING btree (((details ->> 'credit_id'::text)));

@@ -436,11 +436,13 @@ class HoldUnfrozen(HoldFrozen):
 class HoldRefunded(HoldFrozen):
     """`amount` was deducted for the buyer, because of `dispute_id` or `refund_id`.
 
-    With `after_release`, nothing was held any more, and `seller.debited` reports the seller's part.
+    With `after_release`, nothing was held any more, and `seller.debited` reports the seller's part. With
+    `by_operators`, operators have decided it. You still make a card order's refund at the provider.
     """
 
     TYPE: ClassVar[str] = "hold.refunded"
     after_release: bool | None = None
+    by_operators: bool | None = None
 
 
 class HoldReduced(OutgoingData):
@@ -473,6 +475,7 @@ class DisputeAccepted(_Answer):
     """`change` is what happened to the dispute. For a notice's freeze, `event_id` is this event's own id.
 
     After a resolution, `warning` names the sellers whose money stays held until their `order.delivered`.
+    With `by_operators`, operators have resolved it, and `event_id` is not one of yours.
     """
 
     TYPE: ClassVar[str] = "dispute.accepted"
@@ -480,6 +483,7 @@ class DisputeAccepted(_Answer):
     order_id: str | None = None
     change: Literal["opened", "resolved"] | None = None
     warning: str | None = None
+    by_operators: bool | None = None
 
 
 class DisputeRejected(_Answer):
@@ -488,23 +492,29 @@ class DisputeRejected(_Answer):
     order_id: str | None = None
 
 
-class RefundAccepted(_Answer):
-    TYPE: ClassVar[str] = "refund.accepted"
+class _RefundAnswer(_Answer):
     refund_id: str
     order_id: str | None = None
 
 
-class RefundRejected(RefundAccepted):
+class RefundAccepted(_RefundAnswer):
+    """With `by_operators`, operators have requested it, and neither `refund_id` nor `event_id` is yours."""
+
+    TYPE: ClassVar[str] = "refund.accepted"
+    by_operators: bool | None = None
+
+
+class RefundRejected(_RefundAnswer):
     TYPE: ClassVar[str] = "refund.rejected"
 
 
-class RefundSettled(RefundAccepted):
+class RefundSettled(_RefundAnswer):
     """The buyer was paid. A dispute's refund has the `dispute_id` as its `refund_id`."""
 
     TYPE: ClassVar[str] = "refund.settled"
 
 
-class RefundFailed(RefundAccepted):
+class RefundFailed(_RefundAnswer):
     """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
 
     With `charged_back`, it was not sent because a chargeback had repaid the buyer; operators send any rest.

@@ -16,5 +16,7 @@ class Form:
     labels: Mapping[str, str] = field(default_factory=dict)
     # Options that the form does not offer.
     omit: tuple[str, ...] = ()
+    # Options that cannot be edited if the link gives them, besides the ids of the record.
+    fixed: tuple[str, ...] = ()
     # Options of which the command takes one. If the link gives one, the form omits the others.
     either: tuple[str, ...] = ()

@@ -11,7 +11,7 @@ from sqlalchemy import Connection, Row
 
 from examples.webshop.checkout import Cents, Id, list_parts
 from examples.webshop.database import outbox
-from examples.webshop.outbox import ACCEPTED, Conflict, find_event, is_accepted, send_once
+from examples.webshop.outbox import ACCEPTED, Conflict, find_event, is_accepted, is_overtaken, send_once
 
 # What the buyer gets back from each seller.
 PARTS = TypeAdapter(dict[Id, Cents])
@@ -39,6 +39,8 @@ def resolve(db: Connection, order: Row, name: str, cents: dict[str, int]) -> str
         raise Conflict("Holdfast has not accepted this complaint")
     data = {"dispute_id": id_, "refunds": list_parts(cents)}
     earlier = find_event(db, "dispute.resolved", id_)
+    if earlier and is_overtaken(earlier.type, earlier.answer):
+        return "already_resolved"
     if earlier and earlier.answer not in {None, ACCEPTED} and earlier.data != data:
         # A rejected resolution leaves the dispute open, so staff can correct it.
         db.execute(outbox.delete().filter_by(key=earlier.key))

@@ -3,15 +3,21 @@
 import logging
 import uuid
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Annotated, Any
 
+from pydantic import BaseModel, Field
 from sqlalchemy import Connection, Row, func, select
 
 from examples.webshop.checkout import list_parts
-from examples.webshop.database import card_payments, insert, orders, outbox
+from examples.webshop.database import card_payments, card_refunds, insert, insert_new, orders, outbox
 from examples.webshop.outbox import NOTICE, Conflict, as_new, find_event, is_accepted, send_once
 
 log = logging.getLogger(__name__)
+
+
+class MadeRefund(BaseModel):
+    # The provider's id of the refund.
+    made_as: Annotated[str, Field(min_length=1)]
 
 
 def report(db: Connection, notice: dict[str, Any]) -> None:
@@ -40,6 +46,17 @@ def name_sellers(db: Connection, order: Row, case_id: str, cents: dict[str, int]
     earlier = datetime.fromisoformat(first.data["occurred_at"]) + timedelta(seconds=-1, microseconds=count)
     change = {"occurred_at": earlier.isoformat(), "amount": sum(cents.values()), "shares": list_parts(cents)}
     send_once(db, order.order_id, NOTICE, str(uuid.uuid4()), first.data | change)
+
+
+def list_refund(db: Connection, event_id: str, order_id: str, amount: int) -> None:
+    """
+    List a `hold.refunded` of a card order, to be made at the provider.
+
+    Nothing else may cause a refund there. If staff and Holdfast's operators decide a dispute alike, both get
+    an acceptance, but there is only one such event.
+    """
+    if payment := db.scalar(select(orders.c.provider_reference).filter_by(order_id=order_id)):
+        insert_new(db, card_refunds, event_id=event_id, provider_reference=payment, amount=amount)
 
 
 def cancel(db: Connection, provider_reference: str) -> None:

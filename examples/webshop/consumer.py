@@ -30,6 +30,8 @@ def handle(engine: Engine, event: Event) -> None:
             outbox.record_answer(db, event.answer_to, rejection, outbox.time_of(event))
         if rejection or "warning" in event.data or event.type == "delivery.overdue":
             log.warning("%s: %s", event.type, event.data)
+        if event.type == "hold.refunded":
+            cards.list_refund(db, event.id, event.data["order_id"], event.data["amount"])
         if event.type == "order.held":
             cards.catch_up(db, event.data["order_id"])
         if event.type in {"order.held", "order.funded"}:

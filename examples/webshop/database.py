@@ -86,6 +86,17 @@ card_payments = Table(
     Column("is_cancelled", Boolean, nullable=False, default=False),
     Column("has_failed_capture", Boolean, nullable=False, server_default=false()),
 )
+# What the shop must refund at its card provider, whether its own staff or Holdfast's operators decided it.
+card_refunds = Table(
+    "card_refunds",
+    metadata,
+    # The id of the `hold.refunded` event. Give it to the provider as the refund's idempotency key.
+    Column("event_id", Text, primary_key=True),
+    Column("provider_reference", Text, nullable=False),
+    Column("amount", BigInteger, nullable=False),
+    # The provider's id of the refund, once it is made.
+    Column("made_as", Text),
+)
 
 
 def connect() -> Engine:

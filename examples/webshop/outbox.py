@@ -63,11 +63,16 @@ def time_of(answer: Event) -> float:
     return datetime.fromisoformat(answer.envelope["time"]).timestamp()
 
 
+def is_overtaken(type_: str, answer: str | None) -> bool:
+    """Return whether a resolution came too late: Holdfast's operators can resolve a dispute too."""
+    return type_ == "dispute.resolved" and answer in {"conflicting_duplicate", "already_resolved"}
+
+
 def record_answer(db: Connection, event_id: str, rejection: str | None, answered_at: float) -> None:
     sent = db.execute(outbox.select().filter_by(event_id=event_id, answer=None)).first()
     if sent is None:
         return
-    if rejection and sent.type.startswith("dispute."):
+    if rejection and sent.type.startswith("dispute.") and not is_overtaken(sent.type, rejection):
         # Page somebody: unless a dispute is accepted, the seller gets the money when the period ends.
         log.critical("%s has had no effect: %s", sent.key, rejection)
     if rejection and _should_retry(db, sent, rejection):

@@ -22,7 +22,7 @@ from starlette.routing import Route
 from examples.webshop import after_sales, cards, consumer, deliveries, outbox, providers, shipping
 from examples.webshop.after_sales import PARTS, SOME_PARTS, Complaint
 from examples.webshop.checkout import Cart, ask_where_to_pay, place_order
-from examples.webshop.database import ACCOUNTS, connect, entries, lock_order
+from examples.webshop.database import ACCOUNTS, card_refunds, connect, entries, lock_order
 from holdfast_client import Event, HoldfastError, Publisher, adyen_notice, stripe_notice
 
 ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, outbox.Conflict: 409}
@@ -94,6 +94,18 @@ def refund(db: Connection, request: Request, body: bytes) -> object:
 def name_sellers(db: Connection, request: Request, body: bytes) -> object:
     order = _lock(db, request, cents := SOME_PARTS.validate_json(body))
     cards.name_sellers(db, order, request.path_params["name"], cents)
+    return {}
+
+
+def show_card_refunds(db: Connection, _request: Request, _body: bytes) -> object:
+    due = select(*card_refunds.c["event_id", "provider_reference", "amount"]).filter_by(made_as=None)
+    return [row._asdict() for row in db.execute(due.order_by(card_refunds.c.event_id))]
+
+
+def record_card_refund(db: Connection, request: Request, body: bytes) -> object:
+    made = card_refunds.update().filter_by(event_id=request.path_params["id"])
+    if not db.execute(made.values(made_as=cards.MadeRefund.model_validate_json(body).made_as)).rowcount:
+        raise HTTPException(404, "no such refund")
     return {}
 
 
@@ -201,6 +213,8 @@ def create_app(engine: Engine, publisher: Publisher, webhook_secret: str | None 
         route("PUT", "/orders/{id}/complaints/{name}/resolution", resolve),
         route("PUT", "/orders/{id}/refunds/{name}", refund),
         route("PUT", "/orders/{id}/cases/{name}", name_sellers),
+        route("GET", "/card-refunds", show_card_refunds),
+        route("PUT", "/card-refunds/{id}", record_card_refund),
         route("GET", "/sellers/{id}", show_balances),
         route("POST", "/sellers/{id}/link", link_to_payouts),
         route("POST", "/webhooks/holdfast", receive_holdfast),

@@ -6,6 +6,7 @@ from typing import Any, Final
 from accounting.amounts import money
 from holdfast.approvals.store import ShownProposal
 from holdfast.command_names import current_name
+from workers.escrow.disputes.operator_decisions import ACTIONS
 
 # The keys under which operator actions record minor units.
 _BY_SELLER: Final = frozenset({"parts", "named_fees"})
@@ -99,6 +100,8 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
     # An approval limit's currency is recorded in its subject.
     currency = action["subject"].rpartition(" ")[2] if action["action"] == "bound_changed" else None
     details = format_rates(format_amounts(action["details"], currency))
+    if action["action"] in ACTIONS.values() and "currency" in details:
+        details = _describe_decision(action["details"])
     for key in _MEANINGS.keys() & details.keys():
         details[key] = _MEANINGS[key].get(details[key], details[key])
     if isinstance(payouts := details.get("payouts"), Mapping):
@@ -110,6 +113,30 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
     # A dry run has only a placeholder for the approver.
     details.pop("second_operator", None)
     return details
+
+
+def _describe_decision(details: Mapping[str, Any]) -> dict[str, Any]:
+    """Say who gets what by a refund or a resolution. Earlier releases recorded only its parts."""
+    currency = details["currency"]
+
+    def listed(amounts_minor: Mapping[str, int], between: str) -> list[str]:
+        return [
+            f"{name}{between}{money(amount_minor, currency)}" for name, amount_minor in amounts_minor.items()
+        ]
+
+    refund_minor = sum(details["parts"].values())
+    refund = f"Refund {money(refund_minor, currency) if refund_minor else 'nothing'} to the buyer"
+    described = {
+        "outcome": "; ".join([refund, *listed(details.get("kept", {}), " keeps ")]),
+        "order": details.get("order"),
+        "taken_from": ", ".join(listed(details["parts"], ": ")),
+        "commission_returned": ", ".join(listed(details.get("named_fees", {}), ": ")),
+    }
+    if "earlier_refunds" in details:
+        described["earlier_refunds"] = ", ".join(listed(details["earlier_refunds"], ": ")) or "none"
+    if "provider_total" in details:
+        described["paid_by"] = "the shop, at the card provider"
+    return {name: text for name, text in described.items() if text}
 
 
 def _format_payout(recorded: str) -> str:

@@ -41,6 +41,7 @@ ONLY_BY_HAND = {TaskKind.STATEMENTS_TO_ADD, TaskKind.PAYMENTS_TO_TAKE}
 SCREENS = (
     "to-do-complete-failed-refunds",
     "to-do-ask-shops-for-a-deposit",
+    "to-do-check-card-refunds-at-the-provider",
     "confirm-suspense-split",
     "form-dispute-resolve",
     "form-withdrawal-resolve",
@@ -159,6 +160,7 @@ def clear_cards(team):
     team.do(team.ada.get_by_role("row", name="txn-odd-0"), "Resolve", {"Book to the shop": True})
     team.do(team.settlement(), "Book all to the shop")
     team.do(team.row("Follow up card refunds and chargebacks", "r-card"), "Cancel")
+    team.do(team.row("Check card refunds at the provider", "operators~1"), "Dismiss")
     team.do(team.row("Cancel refunds of won disputes", "d-won"), "Cancel")
 
 
@@ -250,7 +252,7 @@ def test_two_operators_clear_every_to_do_kind_and_export_the_journal(office, ope
     refunds = dict(harness.execute("SELECT refund_id, state FROM refunds"))
     assert refunds == dict.fromkeys(("r-1", "r-2", "r-3", "r-4", "d-1"), "settled") | dict.fromkeys(
         ("r-card", "d-won"), "cancelled"
-    )
+    ) | {"operators~1": "ready"}
     payouts = dict(harness.execute("SELECT reference, state FROM transfers JOIN payouts USING (payout_id)"))
     assert (payouts["w-90"], payouts["w-92"]) == ("settled", "failed")
     unpaid = harness.execute("SELECT order_id FROM payments WHERE funded_at IS NULL ORDER BY 1")

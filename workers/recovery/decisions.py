@@ -11,6 +11,8 @@ from datetime import UTC, date, datetime, timedelta
 from enum import StrEnum
 
 from accounting.amounts import money
+from workers.escrow.disputes.operator_decisions import repeat_command
+from workers.ordering.lost_decision_store import OperatorDecision
 from workers.payout.instructions import BankStatus, ListedTransfer
 
 # How long a withdrawal that the bank may have paid waits for money that a replay has put on hold again.
@@ -32,6 +34,8 @@ class DiscrepancyKind(StrEnum):
     EVENT_DISPLACED = "event_displaced"
     PASSKEY_NOT_RESTORED = "passkey_not_restored"
     NOT_VERIFIED = "replay_not_verified"
+    DECISION_LOST = "decision_lost"
+    DECISION_OVERTAKEN = "decision_overtaken"
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,8 +116,9 @@ _CONSISTENT_STATUSES: Mapping[str, frozenset[BankStatus]] = {
 _MAY_BE_OLD = frozenset({DiscrepancyKind.OTHER_END, DiscrepancyKind.UNKNOWN_TO_BANK})
 _REPUBLISH = (
     "have the shop publish the withdrawal or refund again, once its money is there; it will not be paid"
-    " twice. If no shop does, run `holdfast recover import`. If operators made it, repeat their return,"
-    " retry or approval, or their shop payout with the same reference; a newly proposed seller payout would"
+    " twice. If no shop does, run `holdfast recover import`. If operators made it, repeat their refund,"
+    " resolution, return, retry or approval, or their shop payout with the same reference; a newly proposed"
+    " seller payout would"
     " be paid twice. If nobody knows a payout's withdrawal id, cover its amount with `holdfast book funding`,"
     " charge it to its seller once with `holdfast clawback add`, and book its debit with `holdfast book"
     " write-off`. It is listed until then: after the clawback, do not import it"
@@ -134,6 +139,17 @@ _ASK_FOR_LIST = (
     " since the loss began, including future-dated and held ones. Enter that list with `holdfast bank files"
     " confirm`, and assign the debit to its file with `holdfast suspense match-file`. If you know that it is"
     " no payment of Holdfast's, such as a charge or a refund paid by hand, book it as what it is"
+)
+_REPEAT = (
+    "run that command, and have it approved. It keeps its id, so the buyer is not paid twice, and the order's"
+    " money stays held until then. If it is refused, treat it as `decision_overtaken`"
+)
+_CORRECT_BY_HAND = (
+    "it cannot be repeated. For a transfer order, take what each seller has got too much with `holdfast"
+    " clawback add`. If the bank has paid the refund, book its debit with `holdfast book write-off`, and have"
+    " the shop repay you; otherwise the shop pays the buyer. For a card order, the provider's report deducts"
+    " the refund: name its sellers with `holdfast loss assign`, and freeze them until then. Then override"
+    " this finding"
 )
 _AWAIT_RELEASES = "its withdrawal waits for the seller's releases: keep all workers running, and look again"
 
@@ -293,6 +309,21 @@ def unverified_payee(end_to_end_id: str, amount: str, file: str, *, differs: boo
         " with `resolve --not-paid`, book the bank's debit with `holdfast book write-off`, and have the shop"
         " repay you. If the same person was paid after all, use only `resolve --paid`",
     )
+
+
+def lost_decision(decision: OperatorDecision, *, is_overtaken: bool) -> Decision:
+    """Return the finding for operators' refund or resolution that the database lacks."""
+    what = "refund" if decision.origin == "refund" else "resolution of dispute"
+    parts = [
+        f"{money(part.amount_minor, decision.currency)} from {part.seller_id}" for part in decision.parts
+    ]
+    refunded = f"the buyer gets {', '.join(parts) or 'nothing'}"
+    detail = f"lost: {what} {decision.subject_id} of order {decision.order_id}; {refunded}"
+    subject = f"{decision.shop_id}/{decision.subject_id}"
+    if is_overtaken:
+        detail += "\nits money has been released or refunded since, or its dispute was resolved differently"
+        return Decision(DiscrepancyKind.DECISION_OVERTAKEN, subject, detail, _CORRECT_BY_HAND)
+    return Decision(DiscrepancyKind.DECISION_LOST, subject, f"{detail}\n{repeat_command(decision)}", _REPEAT)
 
 
 def dump_of_another_server() -> Decision:

@@ -6,7 +6,7 @@ database has every mark that the broker has, and everything committed before tha
 a mark is an older copy: a lagging standby that was promoted, a backup or a dump.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
@@ -20,8 +20,11 @@ from sqlalchemy.exc import DBAPIError
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import array_of
 from infra.postgres.tables import IS_ANSWER
+from ledger.ids import ShopId
+from workers.escrow.disputes.operator_decisions import ACTIONS
 from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption
 from workers.escrow.interruptions.store import find_in_force
+from workers.ordering.lost_decision_store import OperatorDecision, list_parts
 from workers.ordering.replay_store import find_all_processed_until
 from workers.recovery.stream_gaps import Gap
 
@@ -43,6 +46,7 @@ class ListedAction:
     operator: str
     action: str
     subject: str
+    decision: OperatorDecision | None = None
 
 
 class HighWaterMark(Struct, frozen=True):
@@ -220,16 +224,44 @@ def write_mark(
 def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
     rows = connection.execute(
         text("""
-            SELECT acted_at, operator, action, left(subject, :characters) FROM (
+            SELECT acted_at, operator, action, left(subject, :characters),
+                   CASE WHEN action = ANY(CAST(:decisions AS text[])) THEN details END
+            FROM (
                 SELECT * FROM operator_actions ORDER BY action_id DESC LIMIT :most
             ) AS newest
             WHERE acted_at > statement_timestamp() - CAST(:reach AS interval) ORDER BY action_id
         """),
-        {"characters": _SUBJECT_CHARACTERS, "most": _ACTIONS_AT_MOST, "reach": _ACTIONS_REACH},
+        {
+            "characters": _SUBJECT_CHARACTERS,
+            "most": _ACTIONS_AT_MOST,
+            "reach": _ACTIONS_REACH,
+            "decisions": [*ACTIONS.values()],
+        },
     )
     return tuple(
-        ListedAction(at=acted_at, operator=operator, action=action, subject=subject)
-        for acted_at, operator, action, subject in rows
+        ListedAction(
+            at=acted_at,
+            operator=operator,
+            action=action,
+            subject=subject,
+            decision=_read_decision(action, subject, details),
+        )
+        for acted_at, operator, action, subject, details in rows
+    )
+
+
+def _read_decision(action: str, subject: str, details: Mapping[str, Any] | None) -> OperatorDecision | None:
+    """Return the refund or resolution that an action has logged. Earlier releases did not log its order."""
+    if details is None or "order" not in details:
+        return None
+    shop_id, _, subject_id = subject.partition("/")
+    return OperatorDecision(
+        shop_id=ShopId(shop_id),
+        order_id=details["order"],
+        origin="dispute" if action == ACTIONS["dispute"] else "refund",
+        subject_id=subject_id,
+        currency=details["currency"],
+        parts=list_parts(details["parts"], details.get("named_fees", {})),
     )
 
 

@@ -26,6 +26,8 @@ RISKS: Final[Mapping[str, str]] = {
     DiscrepancyKind.NOT_COMPARED: "a payment that went to another account may count as this transfer",
     DiscrepancyKind.EVENT_DISPLACED: "a request stays lost, so money can leave twice or go to a thief",
     DiscrepancyKind.PASSKEY_NOT_RESTORED: "whoever has the shop's key can redirect that seller's money",
+    DiscrepancyKind.DECISION_LOST: "sellers get money that the buyer was refunded, or the shop decides anew",
+    DiscrepancyKind.DECISION_OVERTAKEN: "a seller and the buyer can both be paid the same money",
     DiscrepancyKind.NOT_VERIFIED: "displaced events go unnoticed, so money can leave twice or go to a thief",
 }
 _RISK_OF_SILENT_BANK: Final = "any payment that the database has lost can be paid a second time"

@@ -23,6 +23,7 @@ from accounting.journal.restore_store import belongs_to_another_server
 from banks.iso20022.payments.completeness_store import find_unproven_losses
 from infra.postgres.states import LossState
 from infra.settings import Settings
+from workers.ordering.lost_decision_store import Standing, find_lost_decisions
 from workers.payout.bank import Bank, BankUnavailable, HttpBank
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
@@ -37,6 +38,7 @@ from workers.recovery.decisions import (
     credits_without_orders,
     debit_without_payment,
     dump_of_another_server,
+    lost_decision,
     may_be_old,
     payments_in_doubt,
     unverified_payee,
@@ -185,6 +187,9 @@ def _other_decisions(connection: Connection) -> Iterator[Decision]:
         yield dump_of_another_server()
     if is_unverified(connection):
         yield NOT_VERIFIED
+    for decision, standing in find_lost_decisions(connection).items():
+        if standing is not Standing.REPEATED:
+            yield lost_decision(decision, is_overtaken=standing is Standing.OVERTAKEN)
     yield from credits_without_orders(store.find_open_credits(connection))
     yield from find_debit_decisions(connection)
 

@@ -44,6 +44,8 @@ _STATES: Final[Mapping[LossState, str]] = {
     LossState.ENDED: "ended",
 }
 _OF_EVENTS: Final = frozenset({DiscrepancyKind.EVENT_DISPLACED, DiscrepancyKind.PASSKEY_NOT_RESTORED})
+# These have several lines, or a command to copy.
+_LONG: Final = _OF_EVENTS | {DiscrepancyKind.DECISION_LOST, DiscrepancyKind.DECISION_OVERTAKEN}
 
 
 @app.command("report")
@@ -122,13 +124,13 @@ def _print_decisions(decisions: Sequence[Decision]) -> None:
     """Print each remedy once, and each lost event, outside the table, whose cells would cut them short."""
     remedies = list(dict.fromkeys(decision.remedy for decision in decisions))
     see = {remedy: f"see ({number})" for number, remedy in enumerate(remedies, start=1)}
-    if others := [decision for decision in decisions if decision.what not in _OF_EVENTS]:
+    if others := [decision for decision in decisions if decision.what not in _LONG]:
         print_table(
             ("problem", "subject", "found", "what to do"),
             [(decision.what, decision.subject, decision.detail, see[decision.remedy]) for decision in others],
         )
     for decision in decisions:
-        if decision.what in _OF_EVENTS:
+        if decision.what in _LONG:
             print_line(f"{decision.what} {decision.subject}: {see[decision.remedy]}")
             for line in decision.detail.splitlines():
                 print_line(f"  {line}")
@@ -157,6 +159,6 @@ def _print_actions(losses: Sequence[Loss]) -> None:
     if any(loss.actions is None for loss in losses):
         print_line(
             "operator actions in that period are unknown: check shops, keys, limits, pauses, freezes,"
-            " clawbacks, approvals, carry-overs and deposits, and ask shops for the `seller.erased` events"
-            " since the last run of retention"
+            " clawbacks, approvals, carry-overs and deposits. Ask shops for the events marked `by_operators`,"
+            " and for the `seller.erased` events since the last run of retention"
         )

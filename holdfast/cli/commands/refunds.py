@@ -18,7 +18,7 @@ from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from ledger.states import RefundState
 from workers.escrow.card_orders.commands import CancelRefund
-from workers.escrow.disputes.commands import RequestRefund
+from workers.escrow.disputes.commands import DismissCardRefund, RequestRefund
 from workers.payout.refunds.commands import ResolveRefund, RetryRefund, SettleRefund
 from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS, Refund
@@ -29,6 +29,7 @@ add_command(app, "settle", SettleRefund)
 add_command(app, "cancel", CancelRefund)
 add_command(app, "resolve", ResolveRefund)
 add_command(app, "request", RequestRefund)
+add_command(app, "dismiss", DismissCardRefund)
 
 
 @app.command("list")

@@ -12,7 +12,8 @@ from holdfast.console.changes import Pairs, as_pairs
 from holdfast.console.formats import link_to, money, url
 from holdfast.console.forms.fields import Values
 from ledger.accounts import NO_SELLER
-from ledger.ids import SellerId, ShopId
+from ledger.ids import OrderId, SellerId, ShopId
+from workers.escrow.disputes.operator_store import find_order_refunds
 from workers.payout.destinations.store import list_destinations
 from workers.payout.transfers.decisions import TransferSource
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
@@ -49,16 +50,9 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
     subject.facts += _entries(connection, values)
     subject.facts += _amounts(connection, shop, values)
     if command == "dispute resolve":
-        for hold in form_figures.find_disputed_holds(connection, shop, values.get("dispute", "")):
-            about = (
-                ("Card case", f"{hold.case_id}. The provider's report deducts it, so enter no refund.")
-                if hold.case_id
-                else ("Complaint", hold.complaint)
-            )
-            subject.facts = [("Order", hold.order_id), about]
-            subject.currency = hold.currency
-            held = money(hold.held_minor, hold.currency)
-            subject.sellers.append((hold.seller_id, f"{hold.seller_id}, who holds {held}"))
+        subject = _dispute(connection, shop, values.get("dispute", ""))
+    elif command == "refund request":
+        subject = _refundable_order(connection, shop, OrderId(values.get("order", "")))
     else:
         subject.facts += _refund(connection, shop, values)
     if command == "loss assign":
@@ -86,6 +80,45 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
         ]
     subject.facts += _settlement(connection, values)
     return subject
+
+
+def _dispute(connection: Connection, shop: ShopId, dispute_id: str) -> Subject:
+    holds = form_figures.find_disputed_holds(connection, shop, dispute_id)
+    if not holds:
+        return Subject()
+    first = holds[0]
+    subject = Subject([("Order", first.order_id)], first.currency)
+    if first.case_id:
+        subject.facts.append(
+            ("Card case", f"{first.case_id}. The provider's report deducts it, so this refunds nothing.")
+        )
+        return subject
+    subject.facts.append(("Complaint", first.complaint))
+    subject.facts += _earlier_refunds(connection, shop, OrderId(first.order_id))
+    for hold in holds:
+        held = money(hold.held_minor, hold.currency)
+        subject.sellers.append((hold.seller_id, f"{hold.seller_id}, who holds {held}"))
+    return subject
+
+
+def _refundable_order(connection: Connection, shop: ShopId, order_id: OrderId) -> Subject:
+    subject = Subject([*_earlier_refunds(connection, shop, order_id)])
+    for share in form_figures.find_refundable_shares(connection, shop, order_id):
+        subject.currency = share.currency
+        amount = money(share.amount_minor, share.currency)
+        has = f"whose {amount} is released" if share.is_released else f"who holds {amount}"
+        subject.sellers.append((share.seller_id, f"{share.seller_id}, {has}"))
+    return subject
+
+
+def _earlier_refunds(connection: Connection, shop: ShopId, order_id: OrderId) -> Iterator[tuple[str, str]]:
+    refunds = find_order_refunds(connection, shop, order_id)
+    if refunds is None:
+        return
+    listed = [f"{name}: {money(minor, refunds.currency)}" for name, minor in refunds.listed_minor.items()]
+    yield "Earlier refunds", ", ".join(listed) or "None"
+    if refunds.is_card:
+        yield "Paid by card", "The shop makes the refund at the provider. Do not make it there yourself."
 
 
 def _items(text: str) -> list[str]:
@@ -175,7 +208,7 @@ def page_about(command: str, values: Values) -> str:
     shop = values.get("shop")
     group = command.partition(" ")[0]
     orders = _items(values.get("order", ""))
-    if group == "order" and len(orders) == 1:
+    if (group == "order" or command == "refund request") and len(orders) == 1:
         return link_to("order", shop, orders[0])
     pages = (
         ("id", url("/quarantine/message", id=values.get("id"))),

@@ -94,7 +94,9 @@ def _read_form(visit: Visit) -> _Filled:
     fixed = {
         field.name: linked[field.name]
         for field in fields
-        if field.name in _IDENTIFIERS and field.name in linked and field.kind is not FieldKind.FLAG
+        if field.name in {*_IDENTIFIERS, *form.fixed}
+        and field.name in linked
+        and field.kind is not FieldKind.FLAG
     }
     typed = visit.form if visit.request.method == "POST" else linked
     values = {field.name: typed.get(field.name, "").strip() for field in fields} | fixed

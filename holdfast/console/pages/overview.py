@@ -127,6 +127,13 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
             "paid": {"suspense-match-refund": "Match its debit"},
         },
     ),
+    TaskKind.UNMADE_REFUNDS: _Wording(
+        "Check card refunds at the provider",
+        "Operators decided them over a day ago, and no notice or report shows that the shop has made them."
+        " Look up each payment at the provider, and refund it there only if the refund is missing. Dismiss"
+        " one that the buyer has got.",
+        forms={None: {"refund-dismiss": "Dismiss"}},
+    ),
     TaskKind.CARD_REFUNDS: _Wording(
         "Follow up card refunds and chargebacks",
         "They are unsettled after 14 days. Ask the shop to make a refund. For a frozen card case, ask it to"

@@ -10,8 +10,10 @@ from holdfast.console.formats import label, words
 from holdfast.console.headlines import describe_share, headline, payout_state
 from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, SellerId, ShopId
+from workers.escrow.disputes.operator_decisions import next_refund_id
 from workers.payout.withdrawals.facts import read_warning_facts
 from workers.query.listing.lists import ListFilter
+from workers.query.operators.form_figures import find_refundable_shares
 from workers.query.operators.resolvable_transfers import find_resolvable
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
 from workers.query.records.kept import find_kept
@@ -37,8 +39,18 @@ def show_order(visit: Visit) -> Response:
         )
         kept = find_kept(connection, with_cases)
         resolvable = _find_resolvable(visit, connection, history)
+        is_refundable = bool(find_refundable_shares(connection, shop, order))
+    used_ids = [refund["refund_id"] for refund in history.states["refunds"]]
+    new_refund_id = next_refund_id(order, used_ids) if is_refundable else None
     return _show_history(
-        visit, "order", history, resolvable=resolvable, details=details, refunds=refunds, kept=kept
+        visit,
+        "order",
+        history,
+        resolvable=resolvable,
+        details=details,
+        refunds=refunds,
+        kept=kept,
+        new_refund_id=new_refund_id,
     )
 
 

@@ -45,6 +45,12 @@ operator_actions = Table(
         "acted_at",
         postgresql_where=text("action = 'refund_settled_by_hand'"),
     ),
+    # Operators' card refunds, which the to-do list follows up.
+    Index(
+        "operator_actions_card_refunds_idx",
+        "acted_at",
+        postgresql_where=text("details ->> 'provider_total' IS NOT NULL"),
+    ),
     # The audit finds the action that explains a row, and a shop's terms at a time.
     *(
         Index(f"operator_actions_{key}_idx", text(f"(details ->> '{key}')"))

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Annotated
+from typing import Annotated, Final
 from uuid import UUID
 
 from pydantic import ValidationError
@@ -15,27 +15,52 @@ from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
-from accounting.actions.policy import Approval, Policy
+from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, Amount, money
-from accounting.errors import BadUsage, CommandFailed
+from accounting.errors import BadUsage, CommandFailed, NotYet
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from ledger.ids import OrderId, SellerId, ShopId, key_id, order_closed_id
+from ledger.states import HoldState
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
 from schemas.envelope import Envelope
-from schemas.fields import format_rfc3339
 from schemas.order_updates import OrderCancelled
 from schemas.outgoing import OUTGOING, CancellationRejected, DisputeRejected, RefundRejected
-from workers.escrow.disputes import store
+from schemas.reasons import Reason
+from workers.escrow.clawbacks.store import find_released_share
+from workers.escrow.disputes import operator_store, store
 from workers.escrow.disputes.handlers import receive_round
+from workers.escrow.disputes.operator_decisions import (
+    ACTIONS,
+    OPERATORS_PREFIX,
+    next_refund_id,
+    refuse_card_refund,
+    refuse_refunds_since,
+    repeat_command,
+)
+from workers.escrow.disputes.operator_store import OrderRefunds
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
+from workers.escrow.holds.resume import resume_orders
+from workers.escrow.notices.decisions import decide_cases
+from workers.escrow.notices.store import find_notices
+from workers.ordering.lost_decision_store import (
+    DecidedPart,
+    OperatorDecision,
+    find_missing_decisions,
+    list_parts,
+)
+from workers.ordering.replay_store import is_replay_open
 from workers.payment.orders.store import find_order_currency
+from workers.payment.settlements.store import find_orders
+from workers.payout.refunds.commands import RefundCommand
 from workers.payout.refunds.store import mark_imported
 from workers.shops.store import find_state
+
+_OLDER_WORKERS: Final = "cannot protect such a decision from a restore"
 
 FeesOption = Annotated[
     fields.Fees | None,
@@ -96,7 +121,8 @@ def adopt_refund(work: UnitOfWork, lost: LostRefund) -> bool:
             f"refund {lost.refund_id} was already rejected in this database, and a rejection is final"
         )
     try:
-        receive_round(work, [_as_asked(lost)], is_import=True)
+        by_operators = lost.refund_id.startswith(OPERATORS_PREFIX)
+        receive_round(work, [_as_asked(lost)], is_import=True, by_operators=by_operators)
     except NotHeldYet:
         raise CommandFailed(
             f"order {lost.order_id} is not held yet: wait for the escrow worker to hold it, then try again"
@@ -129,31 +155,99 @@ class _DecisionForShop(Command):
         return {seller: amount.minor_in(currency) for seller, amount in parts.items()}, currency
 
     def _send(
-        self, work: UnitOfWork, key: UUID, data: RefundRequested | DisputeResolved | OrderCancelled
+        self,
+        work: UnitOfWork,
+        key: UUID,
+        data: RefundRequested | DisputeResolved | OrderCancelled,
+        *,
+        is_import: bool = False,
     ) -> None:
         try:
-            receive_round(work, [_as_event(self.shop, key, data)], by_operators=True)
+            receive_round(work, [_as_event(self.shop, key, data)], is_import=is_import, by_operators=True)
         except NotHeldYet:
             raise CommandFailed(
                 "the order is not held yet: wait for the escrow worker to hold it, then try again"
             ) from None
 
-    def _book(self, work: UnitOfWork, key: UUID, data: RefundRequested | DisputeResolved) -> None:
-        self._send(work, key, data)
-        if isinstance(data, DisputeResolved):
-            is_booked = store.is_resolved_as(work.connection, self.shop, data.dispute_id, data.content_hash())
-        else:
-            is_booked = store.is_refunded_as(work.connection, self.shop, data.refund_id, data.content_hash())
-        if not is_booked:
+
+class _RefundingDecision(_DecisionForShop):
+    """A decision that can refund a buyer, while the shop may be deciding the same."""
+
+    def _decide(self, context: Context, decision: OperatorDecision) -> bool:
+        """Book and log the decision; return False if it is booked already."""
+        work = context.work
+        connection = work.connection
+        data = _as_data(decision)
+        order = self._lock(connection, decision)
+        if _is_booked(connection, self.shop, data):
+            return False
+        # The bank or the shop may have paid a lost decision, so what has happened since cannot refuse it.
+        is_repeat = _is_lost(connection, decision)
+        earlier = operator_store.find_order_refunds(connection, self.shop, decision.order_id)
+        if order is None or earlier is None:
+            raise CommandFailed(f"shop {self.shop} has no order {decision.order_id}")
+        if not is_repeat and is_replay_open(connection):
+            raise NotYet("lost events are being replayed, and may decide this order: try again afterwards")
+        if decision.parts and not is_repeat:
+            self._check_refund(context, order, earlier)
+        key = refund_key_of(self.shop, decision.origin, decision.subject_id)
+        self._send(work, key, data, is_import=is_repeat)
+        if not _is_booked(connection, self.shop, data):
             raise CommandFailed(_describe_rejection(work))
+        if is_repeat:
+            resume_orders(work, [order.payment_id])
+        details = {
+            "order": decision.order_id,
+            "refund_key": key if decision.parts else None,
+            **describe_parts(decision.amounts_minor, decision.fees_minor),
+            "currency": decision.currency,
+            "kept": _find_kept(connection, order),
+        }
+        if decision.parts:
+            details["earlier_refunds"] = earlier.listed_minor
+        if decision.parts and order.is_card:
+            # The to-do list asks for this refund until the provider's refunds have reached that total.
+            before_minor = earlier.accepted_minor if is_repeat else earlier.listed_minor
+            details["provider_total"] = sum(before_minor.values()) + sum(decision.amounts_minor.values())
+        context.record(ACTIONS[decision.origin], f"{self.shop}/{decision.subject_id}", details)
+        return True
+
+    def _lock(self, connection: Connection, decision: OperatorDecision) -> store.DisputedOrder | None:
+        """Lock as the escrow worker does, so that no refund of the shop's comes between check and booking."""
+        if decision.origin == "dispute":
+            store.lock_disputes(connection, [(self.shop, decision.subject_id)])
+        return store.lock_orders(connection, [decision.order], exclusive=True).get(decision.order)
+
+    def _check_refund(self, context: Context, order: store.DisputedOrder, earlier: OrderRefunds) -> None:
+        connection = context.connection
+        refusal = None
+        if order.is_card:
+            holds = store.lock_holds_of(connection, [order.payment_id])[order.payment_id].values()
+            splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
+            notices = find_notices(connection, self.shop, order.order_id)
+            card = find_orders(connection, [order.payment_id])[order.payment_id]
+            refusal = refuse_card_refund(
+                decide_cases(notices, splits_minor, order.currency),
+                is_charged_back=card.totals.charged_back_minor > 0,
+                is_shop_closing=self._is_closing(connection),
+            )
+        if refusal is None and context.approved_effect:
+            shown_minor = context.approved_effect[0]["details"].get("earlier_refunds", {})
+            refusal = refuse_refunds_since(shown_minor, earlier.listed_minor, order.currency)
+        if refusal is not None:
+            raise CommandFailed(refusal)
+
+    def _is_closing(self, connection: Connection) -> bool:
+        return find_state(connection, self.shop) == "closing"
 
 
-class ResolveDispute(_DecisionForShop):
+class ResolveDispute(_RefundingDecision):
     """
-    Decide a dispute on the shop's behalf, if it is overdue or the shop is closed. Needs two operators.
+    Decide a dispute on the shop's behalf. Needs two operators.
 
-    The amounts in --part are refunded to the buyer, and the sellers keep the rest. A dispute is overdue after
-    HOLDFAST_DISPUTE_ALARM_SECONDS (30 days by default).
+    The amounts in --part are refunded to the buyer, and the sellers keep the rest. The first decision counts,
+    whether it is the shop's or yours. The shop makes a card order's refund at the provider. A card case's
+    freeze can be ended, but takes no --part.
     """
 
     policy = Policy("dispute resolve", Approval.TWO, "deciding on behalf of a shop")
@@ -161,8 +255,8 @@ class ResolveDispute(_DecisionForShop):
     button = "resolve the dispute"
     form = Form(
         "Resolve a dispute",
-        "Decide an overdue dispute on the shop's behalf. The buyer gets the refunds, and the sellers keep"
-        " the rest. Leave them empty to refund nothing.",
+        "The buyer gets the refunds, and the sellers keep the rest. Leave them empty to refund nothing. If"
+        " the shop decides first, its decision counts.",
         omit=("fees",),
     )
 
@@ -189,44 +283,70 @@ class ResolveDispute(_DecisionForShop):
         opened = store.find_opening(work.connection, shop, dispute)
         if opened is None:
             raise CommandFailed(f"shop {shop} has no dispute {dispute}")
-        parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
-        fees = read_fees(self.fees, currency)
-        with valid_event():
-            data = DisputeResolved(dispute_id=dispute, refunds=_as_refunds(parts, fees))
-        overdue_at = opened.opened_at + timedelta(seconds=context.settings.dispute_alarm_seconds)
-        if find_state(work.connection, shop) != "closing" and work.certain_now <= overdue_at:
+        if opened.case_id is not None and self.parts:
             raise CommandFailed(
-                f"only shop {shop} may resolve dispute {dispute} until it is overdue, at"
-                f" {format_rfc3339(overdue_at)}; if the shop is no longer operating, run `holdfast shop"
-                " close` first"
+                f"--part: {dispute} freezes the money of card case {opened.case_id}, which only the"
+                " provider's report deducts. End it without a refund, or name its sellers with"
+                " `holdfast loss assign`"
             )
-        key = refund_key_of(shop, "dispute", dispute)
-        self._book(work, key, data)
-        details = {"refund_key": key if parts else None, **describe_parts(parts, fees), "currency": currency}
-        context.record("dispute_resolved", f"{shop}/{dispute}", details)
+        overdue_at = opened.opened_at + timedelta(seconds=context.settings.dispute_alarm_seconds)
+        if work.certain_now <= overdue_at and not self._is_closing(work.connection):
+            context.require_finalized(Gate.RELEASE_0_13, _OLDER_WORKERS)
+        parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
+        decision = OperatorDecision(
+            shop_id=shop,
+            order_id=opened.order_id,
+            origin="dispute",
+            subject_id=dispute,
+            currency=currency,
+            parts=_as_parts(parts, read_fees(self.fees, currency)),
+        )
+        state = "resolved" if self._decide(context, decision) else "already resolved so"
         refunded = money(sum(parts.values()), currency)
         disputed_ids = store.find_disputed_holds(work.connection, key_id("dispute", shop, dispute))
         return Result(
             {"shop": shop, "dispute": dispute, "state": "resolved"},
-            f"dispute {dispute} of shop {shop} is resolved; the buyer gets {refunded} back",
+            f"dispute {dispute} of shop {shop} is {state}; the buyer gets {refunded} back",
             warning=warn_of_missing_delivery(work.connection, disputed_ids),
         )
 
 
-class RequestRefund(_DecisionForShop):
-    """Refund a buyer from money in escrow, on behalf of a shop that is closed. Needs two operators."""
+class RequestRefund(_RefundingDecision):
+    """
+    Refund a buyer on the shop's behalf. Needs two operators.
+
+    It adds to the order's other refunds, so its approval fails if another was accepted since the proposal.
+    Holdfast pays a transfer back, and the shop makes a card order's refund at the provider. Released money is
+    refundable only within the shop's --refund-days.
+    """
 
     policy = Policy("refund request", Approval.TWO, "deciding on behalf of a shop")
-    example = "acme r-1 --order o-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
+    example = "acme operators~o-1~1 --order o-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
     button = "refund the buyer"
+    form = Form(
+        "Refund the buyer",
+        "Enter what the buyer gets back from each seller's share. It adds to the order's earlier refunds.",
+        labels={"refund": "Refund id"},
+        omit=("fees",),
+        fixed=("order",),
+    )
 
     refund: Annotated[
-        fields.ExternalId, Argument("REFUND", "Your id for the refund, which is also its idempotency key.")
+        fields.ExternalId,
+        Argument(
+            "REFUND",
+            f"Your id for the refund, and its idempotency key. It begins with {OPERATORS_PREFIX}, unless the"
+            " shop is closed.",
+        ),
     ]
     order: Annotated[fields.Order, Option(help="The order's id.")]
     parts: Annotated[
         fields.Parts,
-        Option("--part", metavar="SELLER=AMOUNT", help=f"One seller's share; repeatable. {AMOUNT_HELP}"),
+        Option(
+            "--part",
+            metavar="SELLER=AMOUNT",
+            help=f"Refund to the buyer from a seller's share; repeatable. {AMOUNT_HELP}",
+        ),
     ]
     fees: FeesOption = None
 
@@ -234,30 +354,59 @@ class RequestRefund(_DecisionForShop):
         return find_order_currency(connection, self.shop, self.order)
 
     def execute(self, context: Context) -> Result:
-        work = context.work
+        connection = context.work.connection
         shop = self.shop
         refund = self.refund
         context.require_shop(shop)
-        parts, currency = self._read_parts(work.connection, self.order, self.parts)
-        fees = read_fees(self.fees, currency)
-        with valid_event():
-            data = RefundRequested(refund_id=refund, order_id=self.order, refunds=_as_refunds(parts, fees))
-        state = find_state(work.connection, shop)
-        if state != "closing":
-            raise CommandFailed(
-                f"shop {shop} is {state}: operators may act only for a closing shop; run"
-                " `holdfast shop close` first"
-            )
-        key = refund_key_of(shop, "refund", refund)
-        self._book(work, key, data)
-        details = {"refund_key": key, **describe_parts(parts, fees), "currency": currency}
-        context.record("refund_requested", f"{shop}/{refund}", details)
-        refunded = money(sum(parts.values()), currency)
+        parts, currency = self._read_parts(connection, self.order, self.parts)
+        if not parts:
+            raise BadUsage("--part: give an amount above 0 for at least one seller")
+        if not self._is_closing(connection):
+            context.require_finalized(Gate.RELEASE_0_13, _OLDER_WORKERS)
+            if not refund.startswith(OPERATORS_PREFIX):
+                raise CommandFailed(
+                    f"the shop could use the id {refund} too: begin it with {OPERATORS_PREFIX}, as in"
+                    f" {next_refund_id(self.order, ())}"
+                )
+        decision = OperatorDecision(
+            shop_id=shop,
+            order_id=self.order,
+            origin="refund",
+            subject_id=refund,
+            currency=currency,
+            parts=_as_parts(parts, read_fees(self.fees, currency)),
+        )
+        state = "requested" if self._decide(context, decision) else "already requested"
         return Result(
             {"shop": shop, "refund": refund, "order": self.order},
-            f"refund {refund} of shop {shop} is requested: {refunded}; `holdfast refund list` shows its"
-            " status",
+            f"refund {refund} of shop {shop} is {state}: {money(sum(parts.values()), currency)};"
+            " `holdfast refund list` shows its status",
         )
+
+
+class DismissCardRefund(RefundCommand):
+    """
+    Take operators' card refund off the to-do list, once you have seen at the provider that it needs nothing.
+
+    Use it if the provider has refunded the buyer, or a chargeback has repaid the same money. No money moves.
+    """
+
+    policy = Policy("refund dismiss", Approval.ONE, area=Area.SENDERS)
+    example = "--shop acme --refund operators~o-1~1 --why 'refunded as re_3Nk'"
+    form = Form("Dismiss a card refund's reminder", either=("refund", "dispute"))
+
+    def execute(self, context: Context) -> Result:
+        context.require_shop(self.shop)
+        key = refund_key_of(self.shop, self.origin, self.refund_id)
+        reminder = operator_store.find_reminder(context.connection, key)
+        if reminder is None:
+            raise CommandFailed(
+                f"shop {self.shop} has no operators' card refund of {self.origin} {self.refund_id}"
+            )
+        details = {"refund_key": key, self.origin: self.refund_id}
+        if not reminder.is_dismissed:
+            context.record("refund_dismissed", f"{self.shop}/{reminder.order_id}", details)
+        return Result(details, f"the refund of order {reminder.order_id} is off the to-do list")
 
 
 class CancelOrder(_DecisionForShop):
@@ -309,10 +458,56 @@ def _as_refunds(parts: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> 
     )
 
 
+def _as_parts(parts: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> tuple[DecidedPart, ...]:
+    with valid_event():
+        _as_refunds(parts, fees)
+    return list_parts(parts, fees)
+
+
+def _as_data(decision: OperatorDecision) -> RefundRequested | DisputeResolved:
+    with valid_event():
+        refunds = _as_refunds(decision.amounts_minor, decision.fees_minor)
+        if decision.origin == "dispute":
+            return DisputeResolved(dispute_id=decision.subject_id, refunds=refunds)
+        return RefundRequested(refund_id=decision.subject_id, order_id=decision.order_id, refunds=refunds)
+
+
+def _is_booked(connection: Connection, shop_id: ShopId, data: RefundRequested | DisputeResolved) -> bool:
+    if isinstance(data, DisputeResolved):
+        return store.is_resolved_as(connection, shop_id, data.dispute_id, data.content_hash())
+    return store.is_refunded_as(connection, shop_id, data.refund_id, data.content_hash())
+
+
+def _is_lost(connection: Connection, decision: OperatorDecision) -> bool:
+    """Return whether it repeats a lost decision; refuse any other of an order that has one to repeat."""
+    missing = [lost for lost in find_missing_decisions(connection) if lost.order == decision.order]
+    if missing and decision not in missing:
+        raise CommandFailed(
+            f"a restore has lost a decision of order {decision.order_id}, which may have been paid. Repeat"
+            f" it first, unchanged: `{repeat_command(missing[0])}`"
+        )
+    return bool(missing)
+
+
+def _find_kept(connection: Connection, order: store.DisputedOrder) -> dict[SellerId, int]:
+    """Return what each seller has left of the order, before commission."""
+    kept_minor = {}
+    for hold in store.lock_holds_of(connection, [order.payment_id])[order.payment_id].values():
+        if hold.state is HoldState.RELEASED:
+            kept_minor[hold.seller_id] = find_released_share(connection, hold.hold_id).left_minor
+        else:
+            kept_minor[hold.seller_id] = hold.remaining_minor
+    return kept_minor
+
+
 def _describe_rejection(work: UnitOfWork) -> str:
     """Return the reason and detail of the rejection event that this unit of work would emit."""
     for event in work.events:
         answer = OUTGOING[event.type].model_validate_json(event.data)
+        if isinstance(answer, DisputeRejected) and answer.reason == Reason.CONFLICTING_DUPLICATE:
+            return (
+                f"dispute {answer.dispute_id} is already resolved differently, and the first decision counts"
+            )
         if isinstance(answer, RefundRejected | DisputeRejected | CancellationRejected):
             return f"{answer.reason}: {answer.detail}"
     return "the request conflicts with an earlier decision"

@@ -27,6 +27,7 @@ from workers.escrow.card_orders.disputes import find_named_sellers, record_openi
 from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.decisions import (
+    ProtectedHold,
     decide_dispute,
     decide_resolution,
     name_fees,
@@ -39,6 +40,7 @@ from workers.escrow.disputes.refunds import (
     named_fees,
     refuse_unsupported_fees,
     request_refund,
+    respect_lost_refunds,
 )
 from workers.escrow.disputes.working_set import (
     NAMES_ORDER,
@@ -56,6 +58,7 @@ from workers.escrow.holds.store import write_refunded
 from workers.escrow.postponements.handlers import await_postponements, postpone
 from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
+from workers.ordering.lost_decision_store import find_missing_decisions
 from workers.ordering.recovery_store import SET_ASIDE_AWAITS
 from workers.ordering.store import find_charged_back_sellers
 from workers.refusals import Refused
@@ -190,11 +193,12 @@ def receive_round(
     """
     Book new, valid events in the caller's unit of work. No two events may share a key.
 
-    With `is_import` they are refunds that the bank has already paid, to which no refund period applies.
+    With `is_import` they are refunds that a restore has lost, to which no refund period applies.
     """
     if not events:
         return
     working_set = _lock(work, events)
+    working_set.by_operators = by_operators
     lock_balances(work, working_set, events, is_import=is_import)
     conflicts: list[InboundEvent] = []
     for event in events:
@@ -332,7 +336,10 @@ def _resolve_dispute(
         holds_to_refund(work, working_set, order), hold_ids, disputed_sellers, asked
     )
     decision = (
-        refuse_unsupported_fees(work, data) or _refuse_overtaken(work, event, data, dispute) or decision
+        refuse_unsupported_fees(work, data)
+        or _refuse_overtaken(work, event, data, dispute)
+        or _refuse_decided(work, working_set, dispute)
+        or respect_lost_refunds(work, working_set, order, decision)
     )
     if isinstance(decision, Refused):
         _reject_resolution(work, event, decision)
@@ -345,23 +352,42 @@ def _resolve_dispute(
         work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
     )
     unfreeze_holds(work, working_set, order, dispute.dispute_key, dispute.dispute_id)
-    kept_ids = [
-        hold.hold_id
-        for hold in working_set.holds_of(order)
-        if hold.hold_id in hold_ids and hold.remaining_minor
-    ]
+    disputed = [hold for hold in working_set.holds_of(order) if hold.hold_id in hold_ids]
+    _emit_resolved(work, event, dispute, disputed, by_operators=working_set.by_operators)
+    return True
+
+
+def _emit_resolved(
+    work: UnitOfWork,
+    event: InboundEvent,
+    dispute: store.Dispute,
+    holds: Sequence[ProtectedHold],
+    *,
+    by_operators: bool,
+) -> None:
+    kept_ids = [hold.hold_id for hold in holds if hold.remaining_minor]
     work.emit(
         answer_id(event),
         event.shop_id,
         DisputeAccepted(
-            dispute_id=data.dispute_id,
-            order_id=order.order_id,
+            dispute_id=dispute.dispute_id,
+            order_id=dispute.order_id,
             event_id=event.envelope.id,
             change="resolved",
             warning=warn_of_missing_delivery(work.connection, kept_ids),
+            by_operators=by_operators or None,
         ),
     )
-    return True
+
+
+def _refuse_decided(work: UnitOfWork, working_set: WorkingSet, dispute: store.Dispute) -> Refused | None:
+    """The first decision counts, even if a restore has lost it and replays the shop's later one."""
+    if working_set.by_operators:
+        return None
+    for lost in find_missing_decisions(work.connection):
+        if (lost.shop_id, lost.origin, lost.subject_id) == (dispute.shop_id, "dispute", dispute.dispute_id):
+            return Refused(Reason.ALREADY_RESOLVED, "dispute_id: operators have resolved it")
+    return None
 
 
 def _refuse_overtaken(

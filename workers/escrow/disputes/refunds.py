@@ -14,12 +14,15 @@ from schemas.outgoing import HoldRefunded, RefundAccepted
 from schemas.reasons import Reason
 from workers.escrow.card_orders.rebooking import request_rebooking
 from workers.escrow.card_orders.takeover import find_takeover
+from workers.escrow.clawbacks.store import find_released_share
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import GiveBack, RefundOf, give_back
 from workers.escrow.disputes.late_refunds import apply_data_loss, claw_back, evaluate_refund, record_advances
+from workers.escrow.disputes.operator_decisions import OPERATORS_PREFIX
 from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer_id, reject, rejection_of
 from workers.escrow.holds.commission_store import add_named_refund
 from workers.messages import SubmitRefund
+from workers.ordering.lost_decision_store import sum_lost_refunds
 from workers.payout.refunds.store import NewRefund, RefundPart, insert_refund
 from workers.refusals import Refused, refuse_until_finalized
 from workers.runtime.errors import LostRace
@@ -46,6 +49,30 @@ def refuse_unsupported_fees(work: UnitOfWork, data: RefundRequested | DisputeRes
     return refuse_until_finalized("refunds: `fee` is not supported")
 
 
+def respect_lost_refunds(
+    work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder, decision: GiveBack | Refused
+) -> GiveBack | Refused:
+    """
+    Refuse a shop's refund of money that operators had refunded before a restore, as the lost database did.
+
+    If their lost refund took 20.00 of 100.00, the shop can refund 80.00, but not 90.00.
+    """
+    if working_set.by_operators or isinstance(decision, Refused) or not decision.parts:
+        return decision
+    lost_minor = sum_lost_refunds(work.connection, (order.shop_id, order.order_id))
+    for part in decision.parts:
+        hold = part.hold
+        if not lost_minor[hold.seller_id]:
+            continue
+        left_minor = hold.remaining_minor
+        if part.is_late:
+            left_minor = find_released_share(work.connection, hold.hold_id).left_minor
+        if part.amount_minor + lost_minor[hold.seller_id] > left_minor:
+            detail = f"refunds: the amount exceeds what operators' refund has left of seller {hold.seller_id}"
+            return Refused(Reason.NOT_REFUNDABLE, detail)
+    return decision
+
+
 def request_refund(
     work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: RefundRequested
 ) -> bool:
@@ -55,6 +82,12 @@ def request_refund(
         if known != event.content_hash:
             return False
         answer_again(work, event)
+        return True
+    if data.refund_id.startswith(OPERATORS_PREFIX) and not working_set.by_operators:
+        reserved = Refused(
+            Reason.INVALID_DATA, f"refund_id: only operators' ids begin with {OPERATORS_PREFIX}"
+        )
+        refuse_keeping_key(work, [(event, reserved)], rejection_of)
         return True
     if event.sender_active and (unsupported := refuse_unsupported_fees(work, data)):
         refuse_keeping_key(work, [(event, unsupported)], rejection_of)
@@ -70,6 +103,7 @@ def request_refund(
         decision = evaluate_refund(
             work, working_set, order, asked, named_fees(data), asked_at=working_set.asked_at[event.key]
         )
+        decision = respect_lost_refunds(work, working_set, order, decision)
         # An imported refund has no such time: the bank has paid it.
         if working_set.asked_at[event.key] is not None:
             holds = [hold for hold in working_set.holds_of(order) if hold.seller_id in asked]
@@ -84,7 +118,12 @@ def request_refund(
     work.emit(
         answer_id(event),
         event.shop_id,
-        RefundAccepted(refund_id=data.refund_id, order_id=order.order_id, event_id=event.envelope.id),
+        RefundAccepted(
+            refund_id=data.refund_id,
+            order_id=order.order_id,
+            event_id=event.envelope.id,
+            by_operators=working_set.by_operators or None,
+        ),
     )
     return True
 
@@ -129,7 +168,7 @@ def give_back_parts(
                 )
             ]
         )
-        _emit_refunded(work, row, part)
+        _emit_refunded(work, row, part, by_operators=working_set.by_operators)
     if takeover:
         takeover.finish(row.refund_key, decision.parts)
     elif row.state == "ready":
@@ -155,7 +194,7 @@ def _part_rows(event: InboundEvent, decision: GiveBack) -> list[RefundPart]:
     ]
 
 
-def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf) -> None:
+def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf, *, by_operators: bool) -> None:
     hold = part.hold
     work.emit(
         dispute_event_id(DisputeEvent.REFUNDED, refund.refund_key, hold.hold_id),
@@ -169,6 +208,7 @@ def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf) -> None:
             dispute_id=refund.refund_id if refund.origin == "dispute" else None,
             refund_id=refund.refund_id if refund.origin == "refund" else None,
             after_release=part.is_late or None,
+            by_operators=by_operators or None,
         ),
     )
 

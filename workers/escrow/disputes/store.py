@@ -390,10 +390,11 @@ def find_refund_contents(
 class Opening(NamedTuple):
     order_id: OrderId
     opened_at: datetime
+    case_id: str | None
 
 
 def find_opening(connection: Connection, shop_id: ShopId, dispute_id: str) -> Opening | None:
-    opening = select(disputes.c.order_id, disputes.c.opened_at)
+    opening = select(*disputes.c["order_id", "opened_at", "case_id"])
     row = connection.execute(opening.filter_by(shop_id=shop_id, dispute_id=dispute_id)).one_or_none()
     return None if row is None else Opening(**row._asdict())
 

@@ -71,6 +71,8 @@ class WorkingSet:
     orders: dict[OrderKey, store.DisputedOrder]
     holds: dict[UUID, dict[UUID, ProtectedHold]]
     known_refunds: dict[store.RefundRequestKey, bytes]
+    # The events stand for operators' decisions; the shop has not sent them.
+    by_operators: bool = False
     changed: dict[UUID, ProtectedHold] = field(default_factory=dict)
     # The locked balances that refunds after release draw on, in minor units.
     available: dict[SellerCurrency, int] = field(default_factory=dict)

@@ -60,6 +60,7 @@ from workers.escrow.interruptions.api_store import find_decided_until
 from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks, UpdateCases
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
+from workers.ordering.lost_decision_store import find_withheld_orders
 from workers.ordering.replay_store import ReplayPosition, find_replay_position
 from workers.runtime.actors import batch_actor
 
@@ -248,7 +249,11 @@ def _decide(work: UnitOfWork, locked: Sequence[Hold], batch: _LockedBatch) -> _R
     done = _Released(work.now)
     restored_to, due_until = batch.replay or (None, None)
     over_limit = _find_over_limit(work, locked)
+    withheld = find_withheld_orders(work.connection) if locked else ()
     for hold in locked:
+        if hold.state is HoldState.HELD and (hold.shop_id, hold.order_id) in withheld:
+            done.add(Wait(hold.hold_id, max(hold.release_at, work.now + _REPLAY_PAUSE)))
+            continue
         done.add(
             decide_release(
                 hold,

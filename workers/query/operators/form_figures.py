@@ -5,11 +5,13 @@ from typing import NamedTuple
 
 from sqlalchemy import BigInteger, Connection, func, literal_column, select, text
 
-from accounting.facts import left_of_hold_sql, left_of_refund_sql
+from accounting.facts import is_open_hold_sql, left_of_hold_sql, left_of_refund_sql
 from accounting.reconciliation.settlement_store import awaits_bank_entry_sql
 from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds
 from ledger.ids import ShopId
 from ledger.references import comparable
+from ledger.states import HoldState
+from workers.escrow.clawbacks.store import find_released_share
 from workers.query.shops.shop_list import find_shops
 
 
@@ -37,6 +39,33 @@ def find_splits(connection: Connection, shop_id: ShopId, order_id: str) -> list[
         .where(payments.c.shop_id == shop_id, payments.c.order_id == order_id)
     )
     return [Split(**row._asdict()) for row in connection.execute(query.order_by(holds.c.seller_id))]
+
+
+class RefundableShare(NamedTuple):
+    seller_id: str
+    currency: str
+    amount_minor: int
+    is_released: bool
+
+
+def find_refundable_shares(connection: Connection, shop_id: ShopId, order_id: str) -> list[RefundableShare]:
+    """Return the order's holds that are still held, or released and within their refund period."""
+    query = text(f"""
+        SELECT h.hold_id, h.seller_id, h.currency, {left_of_hold_sql("h")} AS left_minor, h.state
+        FROM payments AS p JOIN holds AS h USING (payment_id)
+        WHERE (p.shop_id, p.order_id) = (:shop, :order) AND ({is_open_hold_sql("h")}
+            OR h.released_at + make_interval(secs => h.refund_days * h.day_seconds) > statement_timestamp())
+        ORDER BY h.seller_id
+    """)
+    shares = []
+    for hold in connection.execute(query, {"shop": shop_id, "order": order_id}).all():
+        is_released = hold.state == HoldState.RELEASED
+        left_minor = (
+            find_released_share(connection, hold.hold_id).left_minor if is_released else hold.left_minor
+        )
+        if left_minor:
+            shares.append(RefundableShare(hold.seller_id, hold.currency, left_minor, is_released))
+    return shares
 
 
 class DisputedHold(NamedTuple):

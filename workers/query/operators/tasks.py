@@ -36,6 +36,7 @@ from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_s
 from infra.postgres.engine import read_now
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
+from workers.escrow.disputes.operator_store import UNMADE_CARD_REFUNDS
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.payout.withdrawals.reviews.decisions import summarize
@@ -78,6 +79,7 @@ class TaskKind(StrEnum):
     UNKNOWN_TRANSFERS = "unknown_transfers"
     REVIEWS = "reviews"
     FAILED_REFUNDS = "failed_refunds"
+    UNMADE_REFUNDS = "unmade_refunds"
     CARD_REFUNDS = "card_refunds"
     WON_DISPUTES = "won_disputes"
     UNNAMED_LOSSES = "unnamed_losses"
@@ -338,6 +340,18 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         target=f"""{_REFUND} || CASE debits WHEN 1 THEN {_object(bank="d.bank_id", entry="line")}
                                 ELSE {_object()} END""",
         **_MONEY,
+    ),
+    TaskKind.UNMADE_REFUNDS: _cases(
+        UNMADE_CARD_REFUNDS,
+        "a.acted_at + interval '1 day'",
+        "t.refund_key",
+        what="'order'",
+        shop="t.shop_id",
+        id="t.order_id",
+        amount="t.amount_minor",
+        currency="t.currency",
+        detail="t.origin || ' ' || refund_id || ', payment ' || p.provider_reference || ' at ' || p.provider",
+        target=_REFUND,
     ),
     TaskKind.CARD_REFUNDS: _cases(
         f"""refunds AS t JOIN payments AS p USING (payment_id)

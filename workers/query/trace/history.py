@@ -96,8 +96,8 @@ def collect_history(
         events=events,
         published=_find_published(connection, event_ids, row_ids, moments) if outbox else [],
         dead_letters=_find_dead_letters(connection, row_ids),
-        actions=_find_actions(connection, f"{shop_id}/{subject_id}", is_order="payments" in states),
         whereabouts=find_whereabouts(connection, values_of(transfers, "end_to_end_id")),
+        actions=_find_actions(connection, shop_id, subject_id, states),
         archived_before=_find_archived_before(connection, states),
     )
 
@@ -205,16 +205,26 @@ def _find_dead_letters(connection: Connection, row_ids: Sequence[UUID]) -> list[
     )
 
 
-def _find_actions(connection: Connection, subject: str, *, is_order: bool) -> list[Row]:
+def _find_actions(
+    connection: Connection, shop_id: str, subject_id: str, states: dict[str, list[Row]]
+) -> list[Row]:
     """Find operators' actions. A shop may give a seller, an order and a withdrawal the same id."""
-    others = (*_ON_SELLERS, *(_ON_WITHDRAWALS if is_order else _ON_ORDERS))
+    others = (*_ON_SELLERS, *(_ON_WITHDRAWALS if "payments" in states else _ON_ORDERS))
+    # A refund or a resolution is logged under its own id.
+    decided_ids = [row["refund_id"] for row in states.get("refunds", ())]
+    decided_ids += [row["dispute_id"] for row in states.get("disputes", ())]
     rows = read_rows(
         connection,
         """
         SELECT acted_at, operator, action, reason, details FROM operator_actions
-        WHERE subject = :subject ORDER BY action_id
+        WHERE subject = :subject OR subject = ANY(CAST(:decided AS text[])) AND details ->> 'order' = :id
+        ORDER BY action_id
         """,
-        {"subject": subject},
+        {
+            "subject": f"{shop_id}/{subject_id}",
+            "decided": [f"{shop_id}/{id_}" for id_ in decided_ids],
+            "id": subject_id,
+        },
     )
     return [row for row in rows if not row["action"].startswith(others)]
 

@@ -18,6 +18,7 @@ from workers.business_keys import OrderKey, SellerKey
 from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
 from workers.escrow.notices.store import find_orders_to_update
+from workers.ordering.lost_decision_store import find_withheld_orders
 from workers.ordering.recovery_store import is_in_recovery_sql, is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, awaits_message_sql, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
@@ -439,11 +440,12 @@ def find_due_holds(
 
     `spending_shops` adds all holds of those shops whose commission may pay for advances or credits.
     """
+    withheld = find_withheld_orders(connection)
     return [
         row.hold_id
         for row in connection.execute(
             text(f"""
-                SELECT h.hold_id FROM holds AS h {RELEASABLE}
+                SELECT h.hold_id, h.shop_id, h.order_id FROM holds AS h {RELEASABLE}
                   AND h.release_at <= (
                       SELECT least(min(reached_at), clock_timestamp()) FROM replays
                       WHERE state IN ('asked', 'in_order'))
@@ -472,6 +474,7 @@ def find_due_holds(
                 "sellers": [seller for _, seller in sellers],
             },
         )
+        if (row.shop_id, row.order_id) not in withheld
     ]
 
 

@@ -98,6 +98,7 @@ class DisputeAccepted(TypedDict):
     order_id: NotRequired[str]
     change: NotRequired[Literal["opened", "resolved"]]
     warning: NotRequired[str]
+    by_operators: NotRequired[bool]
 
 
 class DisputeRejected(TypedDict):
@@ -149,6 +150,7 @@ class HoldRefunded(TypedDict):
     dispute_id: NotRequired[str]
     refund_id: NotRequired[str]
     after_release: NotRequired[bool]
+    by_operators: NotRequired[bool]
 
 
 class HoldReleased(TypedDict):
@@ -430,6 +432,7 @@ class RefundAccepted(TypedDict):
     sequence: NotRequired[int]
     refund_id: str
     order_id: NotRequired[str]
+    by_operators: NotRequired[bool]
 
 
 class RefundFailed(TypedDict):

@@ -20,6 +20,7 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import Harness
+from workers.escrow.disputes.commands import RequestRefund
 from workers.payment.statement_entries.store import close_statements
 from workers.payout.erasure.commands import EraseSeller
 from workers.relay import days
@@ -95,6 +96,26 @@ def add_won_dispute(harness):
     shop.settle(line("chargeback_reversal", order, 1_100))
 
 
+def add_unmade_refund(harness):
+    """Operators decided the card refund operators~1 two days ago, and the provider shows no sign of it."""
+    shop = CardShop(harness, currency="USD")
+    shop.settle(line("payment", order := shop.order()))
+    shop.command(
+        RequestRefund(shop=shop.id, refund="operators~1", order=order["order_id"], parts=["s-1=700"])
+    )
+    backdate_card_refunds(harness, order, "2 days")
+
+
+def backdate_card_refunds(harness, order, interval):
+    with harness.engine.begin() as connection:
+        connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
+        connection.exec_driver_sql(
+            "UPDATE operator_actions SET acted_at = now() - CAST(%s AS interval)"
+            " WHERE details ->> 'order' = %s AND details ->> 'provider_total' IS NOT NULL",
+            (interval, order["order_id"]),
+        )
+
+
 def add_erased_seller(harness):
     """The erased seller s-gone has 9.75 EUR from an order that came afterwards."""
     harness.send_seller_requests(harness.platform(SHOP).enrols("s-gone"))
@@ -143,4 +164,5 @@ def add_chores(office):
     )
     add_cash_without_account(harness)
     add_won_dispute(harness)
+    add_unmade_refund(harness)
     return add_cards(harness)

@@ -24,7 +24,8 @@ def test_freeze_for_a_card_refund_is_searchable_and_explained(office, ada):
     office.harness.execute("UPDATE disputes SET awaits_line_since = now() - interval '15 days'")
     assert f"frozen as {freeze['dispute_id']}" in ada.read("/todo?kind=card_refunds")
     form = ada.get("/actions/dispute-resolve", params={"shop": shop.id, "dispute": freeze["dispute_id"]})
-    assert "so enter no refund" in text_of(form)
+    assert "so this refunds nothing" in text_of(form)
+    assert "parts." not in form.text
 
 
 def notified_order(office, case):

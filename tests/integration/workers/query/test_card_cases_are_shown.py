@@ -56,8 +56,7 @@ def test_dispute_without_a_chargeback_entry_is_overdue_until_booked_won_or_resol
     shop.harness.send_buyer_requests(an_event(f"/shops/{shop.id}", "dispute.resolved", resolved))
     assert overdue(shop) == 1
     resolve = ("dispute", "resolve", shop.id, freezes[by_operators["order_id"]], *BY_TWO)
-    assert "until it is overdue" in cli(*resolve).err
-    age(shop, 16)
+    assert "only the provider's report deducts" in cli(*resolve, "--part", "a=1.00 CNY").err
     assert cli(*resolve).exit_code == 0
     assert overdue(shop) == 0
     trace = cli("trace", "--shop", shop.id, "--order", by_shop["order_id"]).out

@@ -34,9 +34,6 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
         harness.send_bank_events(bank_credited(credit_data(order)))
     harness.send_buyer_requests(dispute_opened(shop, disputed, dispute_id="d"))
     resolve = ("dispute", "resolve", shop, "d", "--part", f"{seller}=200", *BOB)
-    early = cli(*resolve)
-    assert early.exit_code == 1
-    assert "until it is overdue" in early.err
     assert cli("shop", "close", shop).exit_code == 2, "it needs a second operator"
     for expected in ("new orders are rejected", "already"):
         assert expected in cli("shop", "close", shop, *BOB).out
@@ -48,7 +45,7 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
 
     assert cli(*resolve).exit_code == 0
     assert cli(*resolve).exit_code == 0, "once is enough"
-    assert "was already received with different refunds" in cli(*resolve[:4], *BOB).err
+    assert "is already resolved differently" in cli(*resolve[:4], *BOB).err
     refund = ("refund", "request", shop, "r", "--order", refunded["order_id"], "--part")
     assert "not_refundable" in cli(*refund, f"{seller}=501", *BOB).err
     assert cli(*refund, f"{seller}=500", *BOB).exit_code == 0

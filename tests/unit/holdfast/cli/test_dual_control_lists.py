@@ -13,7 +13,6 @@ _WITHOUT_A_FORM = {
     "keys rotate",
     "operator add",
     "operator production",
-    "refund request",
     "bank account add",
     "bank account end",
     "bank account payouts",

@@ -32,23 +32,15 @@ def make_overdue(harness, shop, dispute_id):
     )
 
 
-def test_two_operators_can_resolve_an_overdue_dispute_of_an_active_shop(cli, harness, monkeypatch):
+def test_two_operators_can_resolve_a_dispute_of_an_active_shop(cli, harness):
     shop = harness.a_shop()
     order = disputed_order(harness, shop, "d")
     resolve = ("dispute", "resolve", shop, "d", "--part", "s-1=2.00 CNY")
-    early = cli(*resolve, *BOB)
-    assert early.exit_code == 1
-    assert "dispute d until it is overdue" in early.err
-
-    monkeypatch.setenv("HOLDFAST_DISPUTE_ALARM_SECONDS", "1")
-    harness.execute(
-        "SELECT pg_sleep_until(opened_at + interval '1 second') FROM disputes WHERE shop_id = :s", s=shop
-    )
     assert cli(*resolve).exit_code == 2, "one operator"
     assert cli(*resolve[:5], "s-1=2.00 EUR", *BOB).exit_code == 2, "another currency"
     assert "no dispute" in cli("dispute", "resolve", shop, "other", *BOB).err
     refund = ("refund", "request", shop, "r", "--order", order["order_id"], "--part", "s-1=1", *BOB)
-    assert "only for a closing shop" in cli(*refund).err
+    assert "begin it with operators~" in cli(*refund).err
     for _ in range(2):
         assert "the buyer gets 2.00 CNY back" in cli(*resolve, *BOB).out
     harness.relay()

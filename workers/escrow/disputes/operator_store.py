@@ -1,0 +1,104 @@
+"""SQL for operators' refunds: an order's other refunds, and those that a card's provider lacks."""
+
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+from uuid import UUID
+
+from sqlalchemy import Connection, text
+
+from infra.postgres.lookups import FENCE
+from ledger.ids import OrderId, ShopId
+
+_AT_PROVIDER: Final = "made at the provider"
+
+
+def provider_refunds_sql(payment: str) -> str:
+    """SQL for how much a card order's provider has refunded, by its notices or by its lines."""
+    return f"""greatest(
+        (SELECT coalesce(sum(amount_minor) FILTER (WHERE outcome = 'refunded'), 0) FROM (
+            SELECT DISTINCT ON (case_id) outcome, amount_minor FROM card_notices
+            WHERE (provider, provider_reference) = ({payment}.provider, {payment}.provider_reference)
+              AND kind = 'refund' AND currency = {payment}.currency
+            ORDER BY case_id, occurred_at DESC, outcome = 'failed' DESC) AS latest),
+        (SELECT coalesce(-sum(gross_minor), 0) FROM settlement_lines
+         WHERE (provider, order_reference) = ({payment}.provider, {payment}.provider_reference)
+           AND kind IN ('refund', 'refund_reversal') AND state = 'applied' AND NOT is_for_shop))"""
+
+
+@dataclass(frozen=True, slots=True)
+class OrderRefunds:
+    """An order's accepted refunds, by names such as `refund r-1`, and its provider's total; minor units."""
+
+    currency: str
+    is_card: bool
+    accepted_minor: dict[str, int]
+    provider_minor: int
+
+    @property
+    def listed_minor(self) -> dict[str, int]:
+        """All that the buyer gets back, including what the provider has refunded without a request."""
+        undeclared_minor = self.provider_minor - sum(self.accepted_minor.values())
+        return self.accepted_minor | ({_AT_PROVIDER: undeclared_minor} if undeclared_minor > 0 else {})
+
+
+def find_order_refunds(connection: Connection, shop_id: ShopId, order_id: OrderId) -> OrderRefunds | None:
+    rows = connection.execute(
+        text(f"""
+            SELECT p.currency, p.provider, {provider_refunds_sql("p")} AS provider_minor,
+                   r.origin, r.refund_id, r.amount_minor
+            FROM payments AS p LEFT JOIN LATERAL (
+                SELECT * FROM refunds
+                WHERE payment_id = p.payment_id AND state NOT IN ('rejected', 'cancelled') {FENCE}
+            ) AS r ON true
+            WHERE (p.shop_id, p.order_id) = (:shop, :order) AND p.state = 'received'
+            ORDER BY r.requested_at, r.refund_id
+        """),
+        {"shop": shop_id, "order": order_id},
+    ).all()
+    if not rows:
+        return None
+    return OrderRefunds(
+        currency=rows[0].currency,
+        is_card=rows[0].provider is not None,
+        accepted_minor={f"{row.origin} {row.refund_id}": row.amount_minor for row in rows if row.origin},
+        provider_minor=int(rows[0].provider_minor),
+    )
+
+
+def _is_dismissed_sql(action: str) -> str:
+    """SQL: operators have dealt with the refund that this action decided."""
+    return f"""EXISTS (
+        SELECT FROM operator_actions AS later
+        WHERE later.details ->> 'refund_key' = {action}.details ->> 'refund_key'
+          AND later.action IN ('refund_dismissed', 'refund_cancelled', 'refund_settled_by_hand') {FENCE})"""
+
+
+# The card refunds `t` that operators decided over a day ago, and of which the provider shows no sign. The
+# refund's state does not count: a chargeback settles it too, although it may concern another item.
+UNMADE_CARD_REFUNDS: Final = f"""
+    operator_actions AS a
+    CROSS JOIN LATERAL (
+        SELECT * FROM refunds WHERE refund_key = CAST(a.details ->> 'refund_key' AS uuid) {FENCE}) AS t
+    CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = t.payment_id {FENCE}) AS p
+    WHERE a.details ->> 'provider_total' IS NOT NULL
+      AND a.acted_at BETWEEN statement_timestamp() - interval '180 days'
+                         AND statement_timestamp() - interval '1 day'
+      AND t.state <> 'cancelled' AND NOT {_is_dismissed_sql("a")}
+      AND {provider_refunds_sql("p")} < CAST(a.details ->> 'provider_total' AS bigint)
+"""
+
+
+class Reminder(NamedTuple):
+    order_id: OrderId
+    is_dismissed: bool
+
+
+def find_reminder(connection: Connection, refund_key: UUID) -> Reminder | None:
+    """Return the state of a refund's to-do item; None unless it is a card refund that operators decided."""
+    query = text(f"""
+        SELECT a.details ->> 'order' AS order_id, {_is_dismissed_sql("a")} AS is_dismissed
+        FROM operator_actions AS a
+        WHERE a.details ->> 'refund_key' = :key AND a.details ->> 'provider_total' IS NOT NULL
+    """)
+    row = connection.execute(query, {"key": str(refund_key)}).first()
+    return None if row is None else Reminder(**row._asdict())
