@@ -991,6 +991,7 @@ CREATE TABLE connector.lines (
     told_at timestamp with time zone,
     servicer_reference text,
     payer_masked text,
+    named_file text,
     CONSTRAINT lines_amount_minor_check CHECK ((amount_minor > 0))
 );
 
@@ -1089,6 +1090,7 @@ CREATE TABLE connector.payment_files (
     is_resolved_in_out boolean DEFAULT false NOT NULL,
     taken_by text,
     checked_through_seq bigint,
+    renews_day boolean DEFAULT false NOT NULL,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 

@@ -62,6 +62,9 @@ class BankDays:
         day = self.next_business_day(local.date() + timedelta(days=late))
         return self.add_business_days(day, lead_days)
 
+    def has_passed(self, day: date, now: datetime) -> bool:
+        return day < now.astimezone(self.zone).date()
+
     def add_business_days(self, day: date, count: int) -> date:
         """Return the business day that is so many business days after a day."""
         for _ in range(count):

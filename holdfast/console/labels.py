@@ -142,7 +142,8 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
 TONES: Final[Mapping[str, str]] = {
     state: tone
     for tone, states in {
-        "good": "ok released settled done read answered replayed resolved booked active enrolled verified",
+        "good": "ok paid released settled done read answered replayed resolved booked active enrolled"
+        " verified",
         "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
         " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked erased"
         " declined other_account failing maybe_at_bank",

@@ -6,7 +6,7 @@ from typing import Final
 DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
     "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {role}",
-    "GRANT UPDATE (checked_through_seq) ON connector.payment_files TO {role}",
+    "GRANT UPDATE (checked_through_seq, renews_day) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, is_cancelled, changed_at) ON connector.transfers TO {role}",
     "GRANT INSERT (message_id, end_to_end_ids, statement_line) ON connector.payment_decisions TO {role}",
     "GRANT UPDATE (reviewed_at) ON connector.payee_mismatches TO {role}",
@@ -41,7 +41,7 @@ _FOR_DEBITS: Final = {
     "statements": "account, statement_id, currency, last_day, read_at",
     "lines": (
         "statement_line, is_credit, kind, account, currency, amount_minor, booked_on, statement_id,"
-        " end_to_end_id"
+        " end_to_end_id, named_file"
     ),
     "payment_files": (
         "message_id, account, currency, execution_day, stage, upload_stage, upload_step, out_name,"

@@ -60,7 +60,7 @@ class Operators:
 
         wait_until(is_shown, f"{path} shows {text}", log=read_page, timeout_s=TIMEOUT_SECONDS, poll_seconds=1)
 
-    def _confirm(self, reason):
+    def confirm(self, reason):
         ada = self.ada
         ada.get_by_label("Reason").last.fill(reason)
         ada.get_by_role("button", name="Review").click()
@@ -73,7 +73,7 @@ class Operators:
         self.ada.goto("/bank")
         self.ada.get_by_role("link", name="Add a statement").click()
         self.ada.get_by_label("File").set_input_files({"name": name, "mimeType": "", "buffer": export})
-        self._confirm("Up to yesterday")
+        self.confirm("Up to yesterday")
 
     def open_proposal(self):
         expect(self.ada.get_by_text("You cannot approve your own proposal.")).to_be_visible()
@@ -107,13 +107,13 @@ class Operators:
         self.ada.goto(f"/seller?shop={shop_id}&id={seller}")
         self.ada.get_by_role("link", name="Freeze").click()
         self.ada.locator("select[name=reason]").select_option("review")
-        self._confirm("Ticket 4711")
+        self.confirm("Ticket 4711")
         self.wait_for_text(f"/seller?shop={shop_id}&id={seller}", "Unfreeze")
 
     def unfreeze(self, shop_id, seller):
         self.ada.goto(f"/seller?shop={shop_id}&id={seller}")
         self.ada.get_by_role("link", name="Unfreeze").click()
-        self._confirm("Ticket 4711 is closed")
+        self.confirm("Ticket 4711 is closed")
         self.open_proposal()
         self.approve()
 
@@ -195,7 +195,7 @@ def pay_only_the_seller_who_is_not_frozen(site, operators, portal):
     operators.add(portal.export())
     site.wait_for_event("payout.settled", withdrawal_id=paid_id)
     operators.ben.goto(f"/bank/file?id={file}")
-    expect(operators.ben.get_by_role("alert")).to_contain_text("Do not sign this file.")
+    expect(operators.ben.get_by_role("status")).to_contain_text("The bank has paid this file.")
     assert portal.balance_minor() == 16_000
     site.check_books(operators, day)
     return frozen_id

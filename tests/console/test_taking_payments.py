@@ -40,3 +40,6 @@ def test_payment_file_is_downloaded_and_its_signer_is_warned_after_a_payout_paus
         ben.get_by_role("link", name=file).click()
         expect(ben.get_by_role("alert")).to_contain_text("Do not sign this file.")
         inspect(ben, "take-do-not-sign")
+        ben.get_by_role("link", name="Bank", exact=True).click()
+        expect(ben.get_by_role("alert")).to_contain_text(f"Do not sign {file}.")
+        inspect(ben, "take-paused")

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.console import banking_by_hand as steps
 from tests.console.browser import chromium
-from tests.recovery.test_banking_by_hand import site
+from tests.recovery.by_hand_site import site
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.days import yesterday
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.timeout(900), pytest.mark.release]
 
 
 def confirm(operators, reason):
-    operators._confirm(reason)
+    operators.confirm(reason)
     if "/proposal" in operators.ada.url:
         operators.open_proposal()
         operators.approve()
@@ -46,7 +46,7 @@ def match_the_debit(operators):
     operators.wait_for_text("/suspense", "Match refund")
     expect(ada.get_by_role("link", name="Book as a charge")).to_have_count(0)
     ada.get_by_role("link", name="Match refund").click()
-    operators._confirm("It went to the buyer's new account")
+    operators.confirm("It went to the buyer's new account")
     operators.open_proposal()
     operators.approve()
 

@@ -52,6 +52,7 @@ PATHS = {
         "console/test_seller_journey.py",
         "install/test_locked_wheel.py",
         "recovery/test_banking_by_hand.py",
+        "recovery/test_file_exceptions_by_hand.py",
     ),
     # These need other programs, or set up installations from nothing.
     "console": ("console",),

@@ -26,6 +26,7 @@ ALWAYS: Final = {
     "bank files cancel": "bank_payments_cancelled",
     "bank files confirm": "bank_list_confirmed",
     "bank files discard": "bank_file_discarded",
+    "bank files left-out": "bank_payments_cancelled",
     "bank files lost": "bank_files_lost",
     "bank files resolve": "bank_file_resolved",
     "book charge": "line_booked",

@@ -220,6 +220,14 @@ _PAYMENT = re.compile(
 )
 
 
+_EXECUTION_DAY = re.compile(rb"(<ReqdExctnDt>(?:<Dt>)?)[0-9-]{10}")
+
+
+def with_execution_day(content: bytes, day: date) -> bytes:
+    """Return a payment file with another execution day; all that banks find duplicates by stays."""
+    return _EXECUTION_DAY.sub(lambda found: found[1] + day.isoformat().encode(), content)
+
+
 def has_payees(content: bytes) -> bool:
     """Whether a payment file still names a payee."""
     return b"<Cdtr>" in content

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime
 from typing import Final
 
 from sqlalchemy import Engine
@@ -32,7 +33,7 @@ class RequestAnswerer:
         self._uploader = uploader
         self._may_upload = may_upload
 
-    def answer_all(self, write_files: Callable[[], None]) -> int:
+    def answer_all(self, now: datetime, write_files: Callable[[], None]) -> int:
         """Answer the open requests; return how many files were taken.
 
         `write_files` puts all waiting payments into archived files.
@@ -47,7 +48,7 @@ class RequestAnswerer:
         taken = 0
         for request in requests:
             try:
-                taken += self._answer(request, write_files)
+                taken += self._answer(request, now, write_files)
             except OSError:
                 with suppress(SQLAlchemyError):
                     self._end(request, _FAILED)
@@ -55,7 +56,7 @@ class RequestAnswerer:
         self._uploader.update_copy()
         return taken
 
-    def _answer(self, request: FileRequest, write_files: Callable[[], None]) -> int:
+    def _answer(self, request: FileRequest, now: datetime, write_files: Callable[[], None]) -> int:
         if not self._is_open(request):
             self._end(request, LAPSED)
         elif not is_reply_key(request.reply_key):
@@ -63,17 +64,17 @@ class RequestAnswerer:
         elif request.message_id is not None:
             self._end(request, self._show_payees(request, request.message_id))
         elif self._uploader.update_copy() and self._may_upload() and self._is_open(request):
-            return self._take(request, write_files)
+            return self._take(request, now, write_files)
         return 0
 
-    def _take(self, request: FileRequest, write_files: Callable[[], None]) -> int:
+    def _take(self, request: FileRequest, now: datetime, write_files: Callable[[], None]) -> int:
         write_files()
         taken = 0
         for file, upload in self._uploader.reconcile():
             if not self._is_open(request):
                 self._end(request, LAPSED)
                 return taken
-            taken += self._uploader.give(request, file, upload)
+            taken += self._uploader.give(request, file, upload, now)
         failpoint("takes: given")
         self._end(request, None if taken or self._is_open(request) else LAPSED)
         return taken

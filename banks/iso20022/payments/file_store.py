@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import date, datetime
+from datetime import UTC, date, datetime
 from typing import Any, Final, NamedTuple, NotRequired, TypedDict, cast
 
 from sqlalchemy import Connection, Row, text
@@ -21,10 +21,16 @@ _INCOMING = """
            statements, entries, received_at AS at
     FROM connector.received_files
 """
+# For a taken file `f` with a debit and no pending payment: `paid` or `partly_paid`. Otherwise null.
+_PAID = """(
+    SELECT CASE WHEN bool_or(state = 'pending') THEN NULL WHEN bool_and(state <> 'rejected') THEN 'paid'
+                WHEN bool_or(state <> 'rejected') THEN 'partly_paid' END
+    FROM connector.transfers WHERE message_id = f.message_id AND f.taken_by IS NOT NULL)"""
 _OUTGOING = f"""
     SELECT f.message_id AS file, 'out',
            CASE WHEN f.upload_stage IN ('unknown', 'cancelled', 'discarded') THEN f.upload_stage
                 WHEN {is_stopped_sql("f")} THEN 'stopped'
+                WHEN {_PAID} IS NOT NULL THEN {_PAID}
                 WHEN f.answered_at IS NOT NULL THEN 'answered'
                 WHEN f.taken_by IS NOT NULL AND f.upload_stage = 'submitted' THEN 'taken' ELSE 'written' END,
            CASE WHEN f.lost_at IS NOT NULL THEN 'its bytes are lost, two operators said'
@@ -166,7 +172,7 @@ def find_bank_file(connection: Connection, file: str) -> BankFile | None:
         return None
     bank_file = cast(BankFile, _to_bank_file_row(row))
     if bank_file["direction"] == "out":
-        bank_file["payments"] = _find_file_payments(connection, file)
+        bank_file["payments"] = find_file_payments(connection, file)
         return bank_file
     if settlements := find_settlements(connection, file):
         bank_file["settlements"] = settlements
@@ -174,7 +180,7 @@ def find_bank_file(connection: Connection, file: str) -> BankFile | None:
     return bank_file
 
 
-def _find_file_payments(connection: Connection, file: str) -> list[FilePayment]:
+def find_file_payments(connection: Connection, file: str) -> list[FilePayment]:
     rows = connection.execute(
         text("""
             SELECT end_to_end_id, amount_minor AS amount, currency, state, reason, bank_status,
@@ -288,6 +294,11 @@ class SentFile:
     # False if the bank provably never had it.
     may_have_left: bool
 
+    @property
+    def first_day(self) -> date:
+        """The first day on which the bank can have paid it, also under an earlier execution day."""
+        return min(self.execution_day, self.created_at.astimezone(UTC).date())
+
 
 def may_have_left_sql(file: str) -> str:
     """SQL: an upload of this payment file has begun, now or before operators had it sent again."""
@@ -297,6 +308,12 @@ def may_have_left_sql(file: str) -> str:
 
 def lock_sent_file(connection: Connection, file: str) -> SentFile | None:
     """Lock a payment file, so that operators make one decision about it at a time."""
+    query = "SELECT FROM connector.payment_files WHERE message_id = :file FOR UPDATE"
+    connection.execute(text(query), {"file": file})
+    return find_sent_file(connection, file)
+
+
+def find_sent_file(connection: Connection, file: str) -> SentFile | None:
     rows = connection.execute(
         text(f"""
             SELECT account, currency, execution_day, created_at, left_out_at,
@@ -304,7 +321,7 @@ def lock_sent_file(connection: Connection, file: str) -> SentFile | None:
                    CASE WHEN stage = 'handed_over' THEN greatest(handed_over_at, left_out_at) END
                        AS handed_over_at,
                    {may_have_left_sql("f")} AS may_have_left
-            FROM connector.payment_files AS f WHERE message_id = :file AND stage <> 'decided' FOR UPDATE
+            FROM connector.payment_files AS f WHERE message_id = :file AND stage <> 'decided'
         """),
         {"file": file},
     )
@@ -316,7 +333,7 @@ def lock_pending_payments(connection: Connection, file: str) -> list[FilePayment
     query = """SELECT FROM connector.transfers WHERE message_id = :file AND state = 'pending'
                ORDER BY seq FOR UPDATE"""
     connection.execute(text(query), {"file": file})
-    return [payment for payment in _find_file_payments(connection, file) if payment["state"] == "pending"]
+    return [payment for payment in find_file_payments(connection, file) if payment["state"] == "pending"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -353,18 +370,25 @@ def lock_unresolved_file(connection: Connection, file: str) -> UnresolvedFile | 
 
 
 def resolve_file(
-    connection: Connection, file: str, resolution: Resolution, *, waits_in_out: bool = False
+    connection: Connection,
+    file: str,
+    resolution: Resolution,
+    *,
+    waits_in_out: bool = False,
+    renews_day: bool = False,
 ) -> None:
     """Store operators' decision, which the connector records in its archive and then applies.
 
-    A decision about a file that `waits_in_out` holds only if the connector still finds it there.
+    A decision about a file that `waits_in_out` holds only if the connector still finds it there. A resend
+    that `renews_day` lets the next take give the file a fresh execution day.
     """
     connection.execute(
         text("""
-            UPDATE connector.payment_files SET resolution = :resolution, is_resolved_in_out = :waits
+            UPDATE connector.payment_files
+            SET resolution = :resolution, is_resolved_in_out = :waits, renews_day = :renews_day
             WHERE message_id = :file
         """),
-        {"file": file, "resolution": resolution.value, "waits": waits_in_out},
+        {"file": file, "resolution": resolution.value, "waits": waits_in_out, "renews_day": renews_day},
     )
 
 

@@ -1,12 +1,12 @@
 """
-Debits that carry none of our ids, and the payment files that they fit by amount.
+Debits that name none of our payments, and the files that they fit: by amount, or as a part of a named file.
 
 A fit proves nothing: yesterday's file of 100.00 may have been uploaded again instead of today's. It only
 keeps those payments from being paid again, and makes the day's close wait for operators' decision.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, datetime, timedelta
 from typing import Final
 
@@ -31,11 +31,12 @@ class UnexplainedDebit:
     day: date
     # None until Holdfast has booked it into suspense.
     received_at: datetime | None
+    named_file: str | None
 
 
 @dataclass(frozen=True, slots=True)
 class FittingFile:
-    """A payment file whose total, or one of whose payments, equals a debit; `amount` is in minor units."""
+    """A payment file that a debit may have paid, wholly or in part; `amount` is in minor units."""
 
     file: str
     execution_day: date
@@ -46,9 +47,13 @@ class FittingFile:
     # The payments that equal the debit each; empty if the file fits as a whole.
     single_payments: list[str]
     waits_in_out: bool
+    # Whether the debit names the file, and is smaller than its pending payments together.
+    is_named_part: bool = False
 
     @property
     def description(self) -> str:
+        if self.is_named_part:
+            return f"for {self.execution_day}: the debit names this file, and pays only a part of it"
         if not self.single_payments:
             fitting = "its payment" if self.payments == 1 else f"its {self.payments} payments together"
         else:
@@ -101,12 +106,60 @@ def find_fitting_files(
     connection: Connection, debits: Sequence[UnexplainedDebit], *, with_ended: bool
 ) -> dict[str, list[FittingFile]]:
     """
-    Return the files that fit each debit, by its entry: pending files first, and then the newest.
+    Return the files that fit each debit, by its entry: the one that it names, pending ones, and the newest.
 
     `with_ended` adds the files of the 60 days before that have no pending payment.
     """
     if not debits:
         return {}
+    fitting = _find_by_amount(connection, debits, with_ended=with_ended)
+    for line, part in _find_named_parts(connection, debits).items():
+        own = [fit for fit in fitting[line] if (fit.file, fit.state) == (part.file, "pending")]
+        others = [fit for fit in fitting[line] if fit.file != part.file]
+        single_payments = own[0].single_payments if own else []
+        # A fit as a whole, without what the bank holds, already says which payments were paid.
+        if single_payments or not own:
+            fitting[line] = [replace(part, single_payments=single_payments), *others]
+    return fitting
+
+
+def _find_named_parts(connection: Connection, debits: Sequence[UnexplainedDebit]) -> dict[str, FittingFile]:
+    """Return the file that each debit names, if its pending payments are more than the debit."""
+    named = [debit for debit in debits if debit.named_file]
+    if not named:
+        return {}
+    rows = connection.execute(
+        text(f"""
+            SELECT message_id, account, currency, execution_day, {waits_in_out_sql("f")} AS waits_in_out,
+                   its.*
+            FROM connector.payment_files AS f CROSS JOIN LATERAL (
+                SELECT count(*) AS payments, coalesce(sum(amount_minor), 0) AS pending_minor
+                FROM connector.transfers WHERE message_id = f.message_id AND state = 'pending') AS its
+            WHERE message_id = ANY(:files) AND {may_have_left_sql("f")}
+        """),
+        {"files": [debit.named_file for debit in named]},
+    )
+    files = {(row.message_id, row.account, row.currency): row for row in rows}
+    parts = {}
+    for debit in named:
+        file = files.get((debit.named_file, debit.account, debit.currency))
+        if file is not None and debit.amount_minor < file.pending_minor:
+            parts[debit.statement_line] = FittingFile(
+                file=file.message_id,
+                execution_day=file.execution_day,
+                state="pending",
+                amount=debit.amount_minor,
+                payments=file.payments,
+                single_payments=[],
+                waits_in_out=file.waits_in_out,
+                is_named_part=True,
+            )
+    return parts
+
+
+def _find_by_amount(
+    connection: Connection, debits: Sequence[UnexplainedDebit], *, with_ended: bool
+) -> dict[str, list[FittingFile]]:
     files = f"{_PENDING_FILES} UNION {_RECENT_FILES}" if with_ended else _PENDING_FILES
     rows = connection.execute(
         text(f"""
@@ -177,7 +230,7 @@ def find_debit_since_resend(connection: Connection, message_id: str) -> Unexplai
     """
     rows = connection.execute(
         text(f"""
-            SELECT l.statement_line, l.account, l.currency, l.amount_minor, l.booked_on AS day
+            SELECT l.statement_line, l.account, l.currency, l.amount_minor, l.booked_on AS day, l.named_file
             FROM connector.payment_files AS f
             JOIN connector.lines AS l ON (l.account, l.currency) = (f.account, f.currency)
             WHERE f.message_id = :id AND {may_have_left_sql("f")}

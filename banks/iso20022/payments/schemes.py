@@ -1,10 +1,11 @@
 """Chooses each payment's service level, and rejects a payment that the bank's profile cannot carry."""
 
 from dataclasses import dataclass, replace
+from datetime import date, datetime
 
 from banks.iso20022.formats.pain001 import SEPA, Payee, is_writable
 from banks.iso20022.ibans import EEA, SEPA_AREA, iban_country
-from banks.iso20022.profile import Account, Payments
+from banks.iso20022.profile import Account, Payments, Profile
 from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
@@ -114,3 +115,16 @@ def _can_name_bank(bank_code: str, country: str, terms: Payments) -> bool:
 
 def _is_usable(address: PostalAddress | None, terms: Payments) -> bool:
     return address is not None and is_writable(address.town, terms)
+
+
+def choose_execution_day(
+    profile: Profile, now: datetime, service_level: str | None, *, is_instant: bool
+) -> date:
+    """Return the execution day of a file that leaves now."""
+    days = profile.days
+    if is_instant:
+        # Instant payments are also executed on holidays.
+        return now.astimezone(days.zone).date()
+    terms = profile.payments
+    has_lead = (service_level or "") == (terms.service_level or "")
+    return days.execution_day(now, terms.lead_days if has_lead else 0)

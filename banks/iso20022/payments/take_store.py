@@ -1,12 +1,13 @@
 """SQL for what operators who bank by hand see: the payments that wait, and a taken file as it is now."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql, verdict_sql
+from banks.iso20022.payments.upload_store import pending_files_sql
 
 # Archived, started and submitted.
 _STEPS_OF_A_TAKE = 3
@@ -56,8 +57,6 @@ class TakenFile:
     account: str
     currency: str
     execution_day: date
-    # The first day on which the bank can have paid it.
-    first_day: date
     created_at: datetime
     # Whether it has been resent, or its outcome has been unknown.
     was_resolved: bool
@@ -70,10 +69,17 @@ class TakenFile:
     stopped: int
     failed: int
     debited: int
-    # Whether a debit without our ids equals its sum, or one of its payments.
+    # Whether a debit in suspense names it, or equals its sum or one of its payments.
     fits_a_debit: bool = False
     # The added statements that may have its debit, and that await approval or reading.
     awaited_statements: Sequence[str] = ()
+    # Whether its execution day has passed, and nothing else speaks against signing it.
+    is_late: bool = False
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether the bank has executed it, and none of its payments is pending."""
+        return bool(self.debited) and not self.pending
 
     @property
     def objections(self) -> list[str]:
@@ -90,7 +96,7 @@ class TakenFile:
         if self.debited:
             objections.append(f"the bank has already debited {self._name(self.debited)}")
         if self.fits_a_debit:
-            objections.append("a debit without our ids fits it, so the bank may have paid it already")
+            objections.append("a debit in suspense fits it, so the bank may have paid it already")
         if self.awaited_statements:
             names = ", ".join(self.awaited_statements)
             objections.append(f"a statement that awaits approval or reading may show it as paid: {names}")
@@ -111,7 +117,6 @@ def find_taken_file(connection: Connection, file: str) -> TakenFile | None:
     row = connection.execute(
         text(f"""
             SELECT message_id AS file, taken_by, account, currency, execution_day, upload_stage, resolution,
-                   least(execution_day, CAST(created_at AT TIME ZONE 'UTC' AS date)) AS first_day,
                    created_at, upload_step > {_STEPS_OF_A_TAKE} AS was_resolved, totals.*
             FROM connector.payment_files AS f, LATERAL (
                 SELECT count(*) AS payments, CAST(coalesce(sum(amount_minor), 0) AS bigint) AS amount_minor,
@@ -126,3 +131,19 @@ def find_taken_file(connection: Connection, file: str) -> TakenFile | None:
         {"file": file},
     ).one_or_none()
     return None if row is None else TakenFile(**row._asdict())
+
+
+def find_stopped_takes(connection: Connection, end_to_end_ids: Collection[str] | None = None) -> list[str]:
+    """Return the taken files that may be unsigned, and have a stopped payment; optionally among these ids."""
+    files = connection.scalars(
+        text(f"""
+            SELECT message_id FROM ({pending_files_sql("*")}) AS f
+            WHERE CASE WHEN taken_by IS NOT NULL AND upload_stage <> 'not_started' THEN EXISTS (
+                SELECT FROM connector.transfers AS t
+                WHERE t.message_id = f.message_id AND t.state = 'pending' AND {verdict_sql("t")} <> 'send'
+                  AND coalesce(t.end_to_end_id = ANY(CAST(:ids AS text[])), true)) END
+            ORDER BY created_at, message_id
+        """),
+        {"ids": None if end_to_end_ids is None else [*end_to_end_ids]},
+    )
+    return [*files]

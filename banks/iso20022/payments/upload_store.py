@@ -8,11 +8,17 @@ from infra.postgres.lookups import FENCE
 
 # What a file's name in the bank's folder is made of, and the name under which it waits in `out`.
 _NAMING = "message_id, account, service_level, execution_day, out_name"
-_SET_UPLOAD = """
+# The search for a file's debit begins on the earlier of these two days. A restore resets `created_at`, and a
+# fresh execution day would then hide the days on which the bank may have paid the first order.
+_HIDES_FIRST_DAY = """CAST(:execution_day AS date) > execution_day
+                      AND CAST(created_at AT TIME ZONE 'UTC' AS date) > execution_day"""
+_SET_UPLOAD = f"""
     UPDATE connector.payment_files
     SET upload_stage = :stage, upload_step = :step, upload_problem = :problem, may_resend = :may_resend,
         upload_changed_at = clock_timestamp(), resolution = NULL, out_name = NULL, left_out_at = NULL,
-        taken_by = :taken_by,
+        taken_by = :taken_by, renews_day = false, execution_day = coalesce(:execution_day, execution_day),
+        created_at = CASE WHEN {_HIDES_FIRST_DAY} THEN CAST(execution_day AS timestamp) AT TIME ZONE 'UTC'
+                          ELSE created_at END,
         stage = CASE WHEN :is_final THEN 'handed_over' ELSE 'kept' END,
         handed_over_at = CASE WHEN :is_submitted THEN clock_timestamp() END
     WHERE message_id = :id AND lost_at IS NULL
@@ -65,8 +71,8 @@ def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
     # An earlier release sets only `stage`, and does so for any file whose temporary name is absent.
     rows = connection.execute(
         text(f"""
-            SELECT {_NAMING}, stage, upload_stage, upload_step, resolution, is_resolved_in_out,
-                   {is_answered_sql("f")} AS is_answered
+            SELECT {_NAMING}, stage, upload_stage, upload_step, resolution, is_resolved_in_out, renews_day,
+                   instant, {is_answered_sql("f")} AS is_answered
             FROM connector.payment_files AS f
             WHERE folder = :folder AND lost_at IS NULL
               AND (stage = 'kept' OR upload_stage NOT IN ('submitted', 'cancelled', 'discarded')
@@ -134,6 +140,7 @@ def _values(message_id: str, upload: Upload) -> dict[str, object]:
         "problem": upload.problem,
         "may_resend": upload.may_resend,
         "taken_by": upload.taken_by,
+        "execution_day": upload.execution_day,
         "is_final": upload.stage in (UploadStage.SUBMITTED, UploadStage.CANCELLED, UploadStage.DISCARDED),
         "is_submitted": upload.stage is UploadStage.SUBMITTED,
     }

@@ -6,18 +6,20 @@ answers the file or two operators resolve it.
 """
 
 from collections.abc import Callable
+from datetime import date, datetime
 from typing import assert_never
 
 import structlog
 from msgspec.structs import replace
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.formats.pain001 import read_payment_file, with_execution_day
 from banks.iso20022.payments import gate_store, request_store, upload_store
 from banks.iso20022.payments.fitting_debits import find_debit_since_resend
 from banks.iso20022.payments.out_folder import File, WaitingFiles
 from banks.iso20022.payments.request_store import FileRequest
 from banks.iso20022.payments.retention_store import find_pending
+from banks.iso20022.payments.schemes import choose_execution_day
 from banks.iso20022.payments.store import find_epoch
 from banks.iso20022.payments.unsent_debits import pause_for_unsent_debits, record_ended_unsent
 from banks.iso20022.profile import Profile
@@ -161,7 +163,8 @@ class Uploader:
             case Resolution.CANCEL:
                 return self._advance(message_id, upload, UploadStage.CANCELLED)
             case Resolution.RESEND if upload.may_resend:
-                return self._advance(message_id, upload, UploadStage.NOT_STARTED)
+                resent = replace(upload, renews_day=file["renews_day"])
+                return self._advance(message_id, resent, UploadStage.NOT_STARTED)
             case Resolution.RESEND:
                 return self._unknown(message_id, upload, "it has no record of its upload and is not resent")
             case _:
@@ -197,13 +200,17 @@ class Uploader:
             self._out.look_for(file)
         return upload.stage is UploadStage.SUBMITTED
 
-    def give(self, take: FileRequest, file: File, upload: Upload) -> bool:
+    def give(self, take: FileRequest, file: File, upload: Upload, now: datetime) -> bool:
         """Give a file that `reconcile` returned to the operator who takes it; return whether they get it."""
         message_id = file["message_id"]
-        content = self._kept.path(message_id).read_bytes()
-        sealed = seal_reply(take.reply_key, {"name": self._name(file), "content": content.decode()})
+        day = upload.execution_day
+        if upload.renews_day:
+            day = choose_execution_day(self._profile, now, file["service_level"], is_instant=file["instant"])
+        content = self._read(message_id, day)
+        name = self._name({**file, "execution_day": day or file["execution_day"]})
+        sealed = seal_reply(take.reply_key, {"name": name, "content": content.decode()})
         # As after a direct upload, nothing shows how far an interrupted attempt got.
-        upload = self._start(message_id, replace(upload, is_direct=True, size_bytes=len(content)), take)
+        upload = self._start(message_id, replace(upload, is_direct=True, size_bytes=len(content)), day, take)
         if upload.stage is not UploadStage.STARTED:
             return False
         failpoint("takes: started")
@@ -212,6 +219,11 @@ class Uploader:
         failpoint("takes: answered")
         self._submitted(message_id, upload)
         return True
+
+    def _read(self, message_id: str, execution_day: date | None) -> bytes:
+        """Return the bytes that leave: the archived ones, with the day that a resend has given them."""
+        content = self._kept.path(message_id).read_bytes()
+        return content if execution_day is None else with_execution_day(content, execution_day)
 
     def _inspect(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         """Find out what an interrupted attempt has left at the bank."""
@@ -234,12 +246,12 @@ class Uploader:
 
     def _upload(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         message_id = file["message_id"]
-        content = self._kept.path(message_id).read_bytes()
+        content = self._read(message_id, upload.execution_day)
         if self._keyring is not None:
             content = self._keyring.encrypt(content, self._name(file))
         is_direct = self._profile.sftp is not None and self._profile.sftp.submit == "direct"
         upload = replace(upload, is_direct=is_direct, size_bytes=len(content))
-        upload = self._start(message_id, upload)
+        upload = self._start(message_id, upload, upload.execution_day)
         if upload.stage is not UploadStage.STARTED:
             return upload
         failpoint("payments: started")
@@ -253,9 +265,12 @@ class Uploader:
             return self._submitted(message_id, upload)
         return self._advance(message_id, upload, UploadStage.UPLOADED)
 
-    def _start(self, message_id: str, upload: Upload, take: FileRequest | None = None) -> Upload:
+    def _start(
+        self, message_id: str, upload: Upload, execution_day: date | None, take: FileRequest | None = None
+    ) -> Upload:
         """Pass the point of no return, unless the file may not leave now. Every attempt begins here."""
-        attempt = replace(upload, taken_by=None if take is None else take.operator)
+        taken_by = None if take is None else take.operator
+        attempt = replace(upload, taken_by=taken_by, execution_day=execution_day, renews_day=False)
         if self._copy is not None:
             if not self.update_copy():
                 return upload

@@ -30,7 +30,7 @@ from banks.iso20022.formats.pain001 import (
 from banks.iso20022.payments import gate_store, store, upload_store
 from banks.iso20022.payments.answering import RequestAnswerer
 from banks.iso20022.payments.cancelling import cancel_payments
-from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route
+from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_execution_day, choose_route
 from banks.iso20022.payments.store import PayeeCheck
 from banks.iso20022.payments.uploading import Uploader
 from banks.iso20022.profile import Account, Profile
@@ -225,7 +225,7 @@ class PaymentWriter:
         uploads = self._uploader.reconcile()
         self._cancel_now_and_then(now)
         if self._profile.bank.by_hand:
-            return self._answerer.answer_all(lambda: self._commit_files(now))
+            return self._answerer.answer_all(now, lambda: self._commit_files(now))
         with self._engine.begin() as connection:
             has_work = bool(self._find_due(connection, now) or self._decided or uploads)
             if upload_store.has_open_data_loss(connection):
@@ -317,24 +317,20 @@ class PaymentWriter:
 
     def _decide(self, connection: Connection, waiting: Mapping[str, Any], now: datetime) -> None:
         message_id = new_file_id()
-        days = self._profile.days
-        terms = self._profile.payments
-        lead_days = terms.lead_days if waiting["service_level"] == (terms.service_level or "") else 0
         file = {
             "message_id": message_id,
             "account": waiting["account"],
             "currency": waiting["currency"],
             "instant": waiting["instant"],
             "service_level": waiting["service_level"],
-            # Instant payments are also executed on holidays.
-            "execution_day": now.astimezone(days.zone).date()
-            if waiting["instant"]
-            else days.execution_day(now, lead_days),
+            "execution_day": choose_execution_day(
+                self._profile, now, waiting["service_level"], is_instant=waiting["instant"]
+            ),
             "stage": "decided",
             "folder": self._kept.id,
             "created_at": now.isoformat(),
         }
-        payments = store.decide_file(connection, file, at_most=terms.at_most)
+        payments = store.decide_file(connection, file, at_most=self._profile.payments.at_most)
         # No transfers remain if an earlier decision has just become visible; this file is then abandoned too.
         if payments:
             self._decided.add(message_id)

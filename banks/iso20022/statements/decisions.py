@@ -143,6 +143,8 @@ class Line:
     payee_account: str = ""
     # Of a debit that settles a transfer: the account that the bank says it has paid.
     paid_account: str = ""
+    # Of a debit that settles nothing: the payment file that it names.
+    named_file: str = ""
     settles: str = ""
     returns: str = ""
     # Whether it covers transactions that the entry does not itemize; a camt.054 may list them.
@@ -305,7 +307,7 @@ class _Explanation:
                 Detail(amount_minor=parts.charges_minor, is_several=True), is_whole=False
             )
             lines.append(replace(charges, is_credit=False, kind=DebitKind.CHARGE))
-        return lines
+        return lines if entry.is_credit else self._with_named_file(lines)
 
     def _settled_file(self) -> list[Line]:
         """Return a settling line for each payment in our payment file, if this entry debits their total."""
@@ -318,12 +320,7 @@ class _Explanation:
         is_partial = entry.batch_size > len(entry.details) and not self.rules.as_release_0_2
         if (shown and not is_partial) or self._cost(Detail()):
             return []
-        names = named_files(entry)
-        if not self.rules.as_release_0_3 and files:
-            names = [as_ours(name, files) for name in names]
-            if all(map(self.may_be_our_debit, entry.details or [Detail()])):
-                names += file_ids_in(searched_text(entry, entry.details))
-        of_file = next((files[name] for name in names if name in files), ())
+        of_file = files.get(self._named_file(), ())
         if self.rules.as_release_0_11:
             # That release did not tell a cancelled payment from a rejected one.
             of_file = [replace(transfer, is_cancelled=False) for transfer in of_file]
@@ -344,6 +341,30 @@ class _Explanation:
                 settles=transfer.end_to_end_id,
             )
             for transfer in transfers
+        ]
+
+    def _named_file(self) -> str:
+        """Return the payment file that this entry names; empty if it names none."""
+        entry = self.entry
+        files = self.known.files
+        names = named_files(entry)
+        if not self.rules.as_release_0_3 and files:
+            names = [as_ours(name, files) for name in names]
+            if all(map(self.may_be_our_debit, entry.details or [Detail()])):
+                names += file_ids_in(searched_text(entry, entry.details))
+        return next((name for name in names if name in files), "")
+
+    def _with_named_file(self, lines: list[Line]) -> list[Line]:
+        """Note on each unexplained debit the file of which it may have paid a part."""
+        is_ours = all(map(self.may_be_our_debit, self.entry.details or [Detail()]))
+        file = self._named_file() if is_ours else ""
+        if not file:
+            return lines
+        return [
+            replace(line, named_file=file)
+            if line.kind is DebitKind.OTHER and line.end_to_end_id not in self.known.transfers
+            else line
+            for line in lines
         ]
 
     def with_quoted_id(self, detail: Detail, *, is_whole: bool) -> Detail:

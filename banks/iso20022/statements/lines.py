@@ -408,6 +408,7 @@ class LineWriter:
             "data": data,
             "payer": payer,
             "payer_masked": mask_iban(line.payer.account) if payer else None,
+            "named_file": line.named_file or None,
             "file": self._file,
         }
 

@@ -1,5 +1,6 @@
 """The stages of a payment file's upload, and the decisions with which operators end an unknown outcome."""
 
+from datetime import date
 from enum import StrEnum
 from typing import Final
 
@@ -52,3 +53,7 @@ class Upload(Struct, frozen=True):
     may_resend: bool = True
     # The operator who got the file in the latest attempt; None if that was an upload.
     taken_by: str | None = None
+    # Whether operators have resent it after its execution day, so that the next take gives it a fresh one.
+    renews_day: bool = False
+    # The day that it has left with since then. The archived file keeps its first.
+    execution_day: date | None = None

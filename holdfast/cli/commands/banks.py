@@ -12,6 +12,7 @@ from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.errors import CommandFailed, unknown
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
+from banks.iso20022.payments.take_store import TakenFile
 from banks.iso20022.profile import BadProfile, read_profile
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
 from holdfast.cli.command_line import example
@@ -48,6 +49,7 @@ from workers.shops.bank_files.commands import (
     RetryBankFile,
 )
 from workers.shops.bank_files.debit_commands import ReviewPayees
+from workers.shops.bank_files.left_out_commands import FailLeftOutPayments
 from workers.shops.bank_files.signing import find_file_to_sign
 from workers.shops.bank_files.take_commands import TakePayments
 from workers.shops.keys.commands import AddBankKey, ExpireBankKey, RevokeBankKey, describe_keys
@@ -79,6 +81,7 @@ add_command(files_app, "add", AddBankFiles)
 add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "dismiss", DismissBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
+add_command(files_app, "left-out", FailLeftOutPayments)
 add_command(files_app, "resolve", ResolveBankFile)
 add_command(files_app, "discard", DiscardBankFile)
 add_command(files_app, "review", ReviewPayees)
@@ -231,6 +234,13 @@ def _save(connection: Connection, sent: SentRequest, file: str, folder: Path) ->
     }
 
 
+def _warn_signer(taken: TakenFile) -> None:
+    if taken.objections and not taken.is_finished:
+        print_line(f"do not sign: {'; '.join(taken.objections)}")
+    elif taken.is_late:
+        print_line(f"its execution day, {taken.execution_day}, has passed: add the statement, or resend it")
+
+
 @files_app.command("show")
 @example("HFNR6JLFHCQEWMJW")
 def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
@@ -243,8 +253,8 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
     if json:
         print_json(found)
         return
-    if taken is not None and taken.objections:
-        print_line(f"do not sign: {'; '.join(taken.objections)}")
+    if taken is not None:
+        _warn_signer(taken)
     print_line(f"{found['file']}: {found['state']}{'. ' if found['sentence'] else ''}{found['sentence']}")
     if found["direction"] == "out":
         print_table(

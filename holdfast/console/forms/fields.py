@@ -179,6 +179,15 @@ def _kind_of(annotation: Any) -> tuple[FieldKind, Sequence[tuple[str, str]]]:  #
     return next((kind for type_, kind in kinds.items() if type_ in types), FieldKind.TEXT), ()
 
 
+def read_typed(field: Field, typed: Values) -> str:
+    """Return a field's text. A page of its own may send a list as checkboxes, each named `FIELD.VALUE`."""
+    prefix = f"{field.name}."
+    ticked = [name.removeprefix(prefix) for name in typed if name.startswith(prefix)]
+    if ticked and field.kind is FieldKind.LIST:
+        return "\n".join(ticked)
+    return typed.get(field.name, "").strip()
+
+
 def build_command(
     command: type[BaseCommand],
     fields: Sequence[Field],

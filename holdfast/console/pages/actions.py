@@ -19,7 +19,7 @@ from accounting.errors import BadUsage, CommandFailed
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
-from holdfast.console.forms.fields import Field, FieldKind, Values, build_command
+from holdfast.console.forms.fields import Field, FieldKind, Values, build_command, read_typed
 from holdfast.console.forms.subjects import page_about, read_subject
 from holdfast.console.pages.approvals import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
@@ -99,7 +99,7 @@ def _read_form(visit: Visit) -> _Filled:
         and field.kind is not FieldKind.FLAG
     }
     typed = visit.form if visit.request.method == "POST" else linked
-    values = {field.name: typed.get(field.name, "").strip() for field in fields} | fixed
+    values = {field.name: read_typed(field, typed) for field in fields} | fixed
     if "currency" in values:
         values["currency"] = values["currency"].upper()
     with visit.reading() as connection:

@@ -31,6 +31,8 @@ from infra.postgres.states import ProposalState
 from workers.query.operators.activity import find_proposals, has_logged_action
 from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
 from workers.query.operators.proposal_lists import BatchList, find_done, find_list
+from workers.shops.bank_files.left_out_commands import FailLeftOutPayments
+from workers.shops.bank_files.signing import can_show_payees
 
 # How long a page waits for the `approvals` process before it shows the request as queued.
 WAIT_SECONDS: Final = 5.0
@@ -81,6 +83,8 @@ def show_proposal(
     with visit.reading() as connection:
         # A batch that found nothing to propose has no list. Only its output says what it left out.
         empty_batch = find_proposal(connection, number) if done is not None and listed is None else None
+        is_left_out = proposal["command"] == FailLeftOutPayments.policy.name
+        has_payees = is_left_out and can_show_payees(connection, proposal["content"]["file"])
     return visit.render(
         "proposal",
         status,
@@ -92,6 +96,7 @@ def show_proposal(
         has_account=proposal["command"] in REGISTER_AN_ACCOUNT,
         account=account,
         has_entries=proposal["command"] == ADD_BANK_FILES,
+        has_payees=has_payees,
         effect=effect_of(proposal["command"]),
         is_rejection=proposal["command"].endswith(" reject"),
         command=current_name(proposal["command"]),

@@ -12,13 +12,14 @@ from accounting.day_close.store import DayRecord, DayRecordKind, find_day_record
 from accounting.reconciliation.store import find_operating_accounts
 from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
+from banks.iso20022.payments.take_store import find_stopped_takes
 from holdfast.console.web import PageError, Visit, page
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.query.listing.paging import Page
 from workers.query.operators.by_hand import find_payments_to_take
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.shops.deposits import find_missing_deposits
-from workers.shops.bank_files.signing import find_file_to_sign
+from workers.shops.bank_files.signing import find_file_to_sign, find_open_debit
 
 _DAYS_A_PAGE: Final = 14
 _FILES_A_PAGE: Final = 15
@@ -42,6 +43,7 @@ def show_bank(visit: Visit) -> Response:
             to_take=find_payments_to_take(connection),
             has_takes=bool(visit.console.takes.of(visit.session.login)),
             pauses=find_pauses(connection),
+            stopped_takes=find_stopped_takes(connection),
             data_loss_stops=find_data_loss_stops(connection),
             safeguarding=safeguarding,
             openings=_find_openings(connection, safeguarding),
@@ -90,9 +92,10 @@ def show_file(visit: Visit) -> Response:
     with visit.reading() as connection:
         file = find_bank_file(connection, visit.need("id"))
         taken = find_file_to_sign(connection, visit.need("id"))
+        debit = find_open_debit(connection, visit.need("id"))
     if file is None:
         raise PageError.not_found(f"bank file {visit.need('id')}")
-    return visit.render("bank_file", file=file, taken=taken)
+    return visit.render("bank_file", file=file, taken=taken, debit=debit)
 
 
 def show_settlement(visit: Visit) -> Response:

@@ -166,14 +166,16 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.BANK_FILES: _Wording(
         "Check bank files",
-        "A file was refused, stopped or not collected, an upload's outcome is unknown, or the bank holds a"
-        " payment.",
+        "A file was refused, stopped or not collected, an upload's outcome is unknown, or the bank holds or"
+        " has left out a payment.",
         forms={
             "refused": {"bank-files-retry": "Read again", "bank-files-dismiss": "Dismiss"},
             "unknown": {"bank-files-resolve": "Resolve"},
             "uncollected": {"bank-files-resolve": "Resolve"},
             "stopped": {"bank-files-discard": "Discard"},
             "held": {"bank-files-cancel": "Mark as failed"},
+            # Operators tick the payments on the file's page.
+            "partly_paid": {},
         },
     ),
     TaskKind.EXPIRING_KEYS: _Wording(

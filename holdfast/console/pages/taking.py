@@ -6,9 +6,12 @@ from typing import Final
 from starlette.responses import Response
 
 from accounting.errors import CommandFailed
+from banks.iso20022.formats.pain001 import ShownPayment
+from banks.iso20022.payments.file_store import find_file_payments
 from holdfast.console.web import PageError, Visit, page, redirect
 from holdfast.taking import send_request
-from workers.shops.bank_files.signing import find_file_to_sign
+from workers.payout.gate.store import find_open_transfers_by_id
+from workers.shops.bank_files.signing import can_show_payees, find_file_to_sign
 from workers.shops.bank_files.take_commands import ShowPayees, TakePayments
 
 # Below the time after which proxies give up on a response.
@@ -57,16 +60,43 @@ def download(visit: Visit) -> Response:
 
 def show_payees(visit: Visit) -> Response:
     """It is a POST because each look is logged. The names and accounts are in this response only."""
-    visit.require_enforced_logins()
     file = visit.need("id")
+    payees = _ask_for_payees(visit, file)
+    with visit.reading() as connection:
+        taken = find_file_to_sign(connection, file)
+    left_out = visit.form.get("left_out", "").split()
+    return visit.render("bank_payees", file=file, taken=taken, payees=payees, left_out=left_out)
+
+
+def choose_left_out(visit: Visit) -> Response:
+    """List a file's pending payments to tick. The connector shows only a taken file's payees."""
+    file = visit.need("id")
+    with visit.reading() as connection:
+        payments = [
+            payment for payment in find_file_payments(connection, file) if payment["state"] == "pending"
+        ]
+        transfers = find_open_transfers_by_id(connection, [payment["end_to_end_id"] for payment in payments])
+        has_payees = can_show_payees(connection, file)
+    if not payments:
+        raise CommandFailed(f"{file} is not a payment file with pending payments")
+    payees = _ask_for_payees(visit, file) if has_payees else []
+    return visit.render(
+        "bank_left_out",
+        file=file,
+        payments=payments,
+        transfers=transfers,
+        payees={payee["end_to_end_id"]: payee for payee in payees},
+    )
+
+
+def _ask_for_payees(visit: Visit, file: str) -> list[ShownPayment]:
+    visit.require_enforced_logins()
     sent = send_request(visit.act(), ShowPayees(file=file))
     progress = sent.wait(visit.session.engine, _WAIT_SECONDS)
     if progress.problem or not progress.has_ended:
         raise CommandFailed(progress.problem or "the bank connector has not answered; run `holdfast doctor`")
     with visit.reading() as connection:
-        payees = sent.open_payees(connection, file)
-        taken = find_file_to_sign(connection, file)
-    return visit.render("bank_payees", file=file, taken=taken, payees=payees)
+        return sent.open_payees(connection, file)
 
 
 ROUTES: Final = (
@@ -74,4 +104,5 @@ ROUTES: Final = (
     page("/bank/taken", show_taken),
     page("/bank/download", download, "POST"),
     page("/bank/payees", show_payees, "POST"),
+    page("/bank/left-out", choose_left_out, "POST"),
 )

@@ -5,14 +5,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, cast
 
+from sqlalchemy import Connection
+
 from accounting.actions.result import Result
 from accounting.amounts import money
+from banks.iso20022.payments.take_store import find_stopped_takes
 from workers.payout.gate.decisions import UNSENT, GateVerdict, OpenTransfer, TransferStage
 
 _NAMED_AT_MOST: Final = 20
 
 
-def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
+def with_stop_report(connection: Connection, result: Result, covered: Iterable[OpenTransfer]) -> Result:
     """
     Add to a stop's result which of the transfers that it covers are stopped, and which the bank may have.
 
@@ -37,7 +40,24 @@ def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
         "may_be_at_bank": [transfer.end_to_end_id for transfer in gone],
     }
     before = [result.text] if isinstance(result.text, str) else cast("Sequence[str]", result.text)
-    return replace(result, data=data, text=[*before, *lines] if lines else result.text)
+    warnings = [result.warning, _warn_of_takes(connection, gone)]
+    return replace(
+        result,
+        data=data,
+        text=[*before, *lines] if lines else result.text,
+        warning="; ".join(filter(None, warnings)) or None,
+    )
+
+
+def _warn_of_takes(connection: Connection, gone: Sequence[OpenTransfer]) -> str | None:
+    """Name the files that operators have taken: only their signer can still stop those transfers."""
+    files = find_stopped_takes(connection, [transfer.end_to_end_id for transfer in gone]) if gone else []
+    if not files:
+        return None
+    return (
+        f"do not sign {', '.join(files)}. An operator took {'these files' if files[1:] else 'this file'}"
+        " before the stop, so Holdfast cannot hold its payments: tell the signer now"
+    )
 
 
 def describe_leaving(transfers: Iterable[OpenTransfer]) -> list[str]:

@@ -95,6 +95,20 @@ def find_open_transfer(connection: Connection, end_to_end_id: str) -> OpenTransf
     return None if row is None else _open_transfer(row)
 
 
+def find_open_transfers_by_id(
+    connection: Connection, end_to_end_ids: Collection[str]
+) -> dict[str, OpenTransfer]:
+    """Return those of these transfers that have no final status, by end-to-end id."""
+    rows = connection.execute(
+        text(f"""
+            SELECT found.* FROM unnest(CAST(:ids AS text[])) AS given(end_to_end_id)
+            CROSS JOIN LATERAL (SELECT {_COLUMNS} FROM {gate_sql("given")} AS g) AS found
+        """),
+        {"ids": text_array(list(end_to_end_ids))},
+    )
+    return {row.end_to_end_id: _open_transfer(row) for row in rows}
+
+
 def _values(row: Row[Any]) -> dict[str, Any]:
     return {
         "verdict": GateVerdict(row.verdict),

@@ -274,7 +274,7 @@ class ResetPassword(Command):
         if end_schedules(context.work, (self.shop, self.seller), ScheduleEnd.PASSWORD_CHANGED):
             text += "; its scheduled payouts have ended"
         return with_stop_report(
-            self._result("open", text), find_open_transfers(connection, self.shop, self.seller)
+            connection, self._result("open", text), find_open_transfers(connection, self.shop, self.seller)
         )
 
     def _find_proposal(

@@ -55,7 +55,9 @@ class PausePayouts(Command):
             f"payouts of {self.shop or EVERY_SHOP} are paused"
             + ("" if is_new else " already; nothing is changed"),
         )
-        return with_stop_report(result, find_open_transfers(context.connection, self.shop))
+        return with_stop_report(
+            context.connection, result, find_open_transfers(context.connection, self.shop)
+        )
 
 
 class ResumePayouts(Command):

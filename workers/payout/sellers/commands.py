@@ -96,7 +96,9 @@ class FreezeSeller(Command):
             f"seller {self.seller} of {self.shop} is frozen"
             + ("" if is_new else " already; nothing is changed"),
         )
-        return with_stop_report(result, find_open_transfers(context.connection, self.shop, self.seller))
+        return with_stop_report(
+            context.connection, result, find_open_transfers(context.connection, self.shop, self.seller)
+        )
 
 
 class UnfreezeSeller(Command):

@@ -167,4 +167,6 @@ class UnverifySeller(_RecordVerdict):
         before = standing.state if standing else Verification.UNVERIFIED
         context.record("seller_unverified", f"{self.shop}/{self.seller}", {"before": before})
         result = self._result(context, "is unverified until two operators run `holdfast seller verify`")
-        return with_stop_report(result, find_open_transfers(work.connection, self.shop, self.seller))
+        return with_stop_report(
+            work.connection, result, find_open_transfers(work.connection, self.shop, self.seller)
+        )

@@ -148,7 +148,7 @@ class _ReviewWithdrawal(Command):
         outcome = {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state}
         data = {**outcome, **(findings or {})}
         text = f"withdrawal {self.withdrawal} of shop {self.shop} for {amount}: {text}"
-        return Result(data, text) if refusal is None else refusal.add_to(data, text)
+        return Result(data, text) if refusal is None else refusal.add_to(work.connection, data, text)
 
     @property
     def _is_amount_only(self) -> bool:

@@ -7,6 +7,8 @@ The refusal applies to an account number of one seller, whatever destination id 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from sqlalchemy import Connection
+
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.journal.unit_of_work import UnitOfWork
@@ -29,7 +31,7 @@ class RejectionEffects:
     transfers: Sequence[OpenTransfer] = ()
     schedule_id: str | None = None
 
-    def add_to(self, data: Mapping[str, object], text: str) -> Result:
+    def add_to(self, connection: Connection, data: Mapping[str, object], text: str) -> Result:
         """Return the rejection's result with a list of these."""
         lines = [text]
         for withdrawal in self.in_review:
@@ -43,7 +45,7 @@ class RejectionEffects:
         result = Result(
             {**data, "sent_to_review": ids, "ended_schedule": self.schedule_id}, lines if lines[1:] else text
         )
-        return with_stop_report(result, self.transfers)
+        return with_stop_report(connection, result, self.transfers)
 
 
 def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> RejectionEffects:

@@ -161,7 +161,7 @@ def _fitting_files(about: _Proposal, line: str) -> Iterator[Record]:
     debits = find_debits_in_suspense(about.connection, lines=[line])
     if fitting := find_fitting_files(about.connection, debits, with_ended=True).get(line):
         yield _record(
-            "Payment files that fit its amount",
+            "Payment files that fit it",
             *((fit.file, fit.description) for fit in fitting[:_FILES_SHOWN]),
             ("Not shown", fitting[_FILES_SHOWN:] and f"{len(fitting) - _FILES_SHOWN} older files"),
         )

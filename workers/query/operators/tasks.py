@@ -519,6 +519,24 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         detail="'payment held at the bank: ' || hold_reason",
         variant="'held'",
         target=_object(file="message_id", payment="end_to_end_id"),
+    )
+    + " UNION ALL "
+    + _cases(
+        f"""({pending_files_sql("message_id, currency")}) AS f CROSS JOIN LATERAL (
+                SELECT max(changed_at) FILTER (WHERE settled_line IS NOT NULL) AS debited_at,
+                       sum(amount_minor) FILTER (WHERE state = 'pending' AND hold_reason IS NULL) AS unpaid
+                FROM connector.transfers WHERE message_id = f.message_id) AS its
+            WHERE debited_at IS NOT NULL AND unpaid IS NOT NULL
+              AND EXISTS (SELECT FROM connector.calendars WHERE by_hand IS NOT NULL)""",
+        "debited_at",
+        "message_id",
+        what="'file'",
+        id="message_id",
+        amount="CAST(unpaid AS bigint)",
+        currency="currency",
+        detail="'the bank has paid only a part: open the file, and tick what the signer left out'",
+        variant="'partly_paid'",
+        target=_object(file="message_id"),
     ),
     # Each scope needs a successor that is valid by then. A bank's key has no scopes, hence the NULL.
     TaskKind.EXPIRING_KEYS: _cases(

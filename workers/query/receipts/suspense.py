@@ -151,7 +151,7 @@ class SuspenseEntry:
     quoted: list[QuotedOrder]
     # Our transfers that the credit may return, because it quotes the start of their ids.
     transfers: list[SentTransfer]
-    # The payment files that the debit may have paid, by its amount alone.
+    # The payment files that the debit may have paid, by its amount or because it names one.
     files: list[FittingFile]
     # The refunds that operators may have paid with the debit by hand, by its amount alone.
     refunds: list[RefundFit]

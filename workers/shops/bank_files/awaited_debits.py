@@ -3,7 +3,8 @@ Debits that fit a pending payment file or a refund, and count as missing only af
 
 Payments of 10.00 and 20.00 are debited as 30.00 under another id. Until operators assign that debit, the
 sellers are still owed the 30.00, so the day would find them missing and pause all payouts. The same holds for
-the debit of a failed refund that operators have paid by hand.
+the debit of a failed refund that operators have paid by hand, and for one of 20.00 under the file's own id,
+after its signer has left out the 10.00.
 """
 
 from collections import Counter

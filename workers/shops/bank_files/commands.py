@@ -1,6 +1,6 @@
 """Operator commands for the files that the ISO 20022 connector exchanges with a bank."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from typing import Annotated
 
@@ -25,7 +25,14 @@ from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
 from infra.postgres.deployment import Gate
 from schemas.fields import format_rfc3339
-from workers.shops.bank_files.safeguards import find_obstacle_to_lapse, require_no_debit
+from workers.payout.gate.checks import check_now
+from workers.payout.gate.store import find_open_transfers_by_id
+from workers.shops.bank_files.safeguards import (
+    QUIET_DAYS,
+    find_obstacle_to_lapse,
+    require_no_debit,
+    require_statements,
+)
 
 FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
 
@@ -76,6 +83,7 @@ class CancelHeldPayments(Command):
     confirmation that the order is deleted, and can no longer be signed. Stop the bank's client, and delete
     the file from its queue. A payment that the bank holds can be cancelled at once. Any other must wait for
     three business days after its execution day and its hand-over, and for all statements up to yesterday.
+    If the bank has paid the rest of the file, `bank files left-out` needs no wait.
     """
 
     policy = Policy("bank files cancel", Approval.TWO, "failing payments that the bank holds")
@@ -113,14 +121,12 @@ class CancelHeldPayments(Command):
             if obstacle := find_obstacle_to_lapse(connection, name, file, context.now):
                 raise CommandFailed(f"{accepted[0]} is not a held payment, and {obstacle}")
             if not find_paying_calendar(connection).every_business_day:
-                warnings.append("this bank has no statement on a quiet day: check that you have its newest")
+                warnings.append(QUIET_DAYS)
         cancelled = sorted(payment["end_to_end_id"] for payment in payments)
-        file_store.cancel_payments(connection, name, cancelled)
-        decision_store.add(connection, name, cancelled)
-        context.record("bank_payments_cancelled", name, {"payments": cancelled, "evidence": self.evidence})
+        fail_payments(context, name, cancelled, evidence=self.evidence)
         return Result(
             {"file": name, "cancelled": cancelled},
-            f"payments cancelled: {len(cancelled)}; they fail at the next status check, within an hour",
+            f"payments cancelled: {len(cancelled)}; they fail now",
             warning=_joined(warnings),
         )
 
@@ -139,6 +145,15 @@ class CancelHeldPayments(Command):
         if any(action["details"]["payments"] != ids for action in context.approved_effect or ()):
             raise CommandFailed(f"the bank has paid or rejected some of {self.file} since this was proposed")
         return payments
+
+
+def fail_payments(context: Context, file: str, end_to_end_ids: Sequence[str], *, evidence: str) -> None:
+    """Cancel locked payments of a file, and have the payout worker return their money now."""
+    connection = context.connection
+    file_store.cancel_payments(connection, file, end_to_end_ids)
+    decision_store.add(connection, file, end_to_end_ids)
+    check_now(context.work, find_open_transfers_by_id(connection, end_to_end_ids).values())
+    context.record("bank_payments_cancelled", file, {"payments": end_to_end_ids, "evidence": evidence})
 
 
 def _lock_file(context: Context, name: str) -> SentFile:
@@ -168,7 +183,8 @@ class ResolveBankFile(Command):
     ask the bank by the file's id, and by its amount and day, because some programs replace the id. The
     connector itself takes the file out of a local folder `out`. The command also takes a file that the bank
     has not answered for a day, and at once a file that an operator took. For that one, first delete every
-    download, and the unsigned order at the bank.
+    download, and the unsigned order at the bank. If its execution day has passed, `resend` gives it a fresh
+    one, and needs all statements up to yesterday.
     """
 
     policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
@@ -219,8 +235,16 @@ class ResolveBankFile(Command):
                 f"{file} has no record of its upload, so it is never uploaded again; use `--outcome cancel`"
             )
         sent = _lock_file(context, file)
-        warning = None if outcome is Resolution.RECEIVED else self._require_unpaid(context, sent)
-        file_store.resolve_file(context.connection, file, outcome, waits_in_out=sent.is_in_out)
+        warnings = [None if outcome is Resolution.RECEIVED else self._require_unpaid(context, sent)]
+        days = find_days_by_hand(context.connection)
+        is_late = days is not None and days.has_passed(sent.execution_day, context.now)
+        renews_day = is_late and outcome is Resolution.RESEND
+        if renews_day:
+            # A bank that compares whole files no longer sees the duplicate.
+            warnings.append(require_statements(context.connection, file, sent, context.now))
+        file_store.resolve_file(
+            context.connection, file, outcome, waits_in_out=sent.is_in_out, renews_day=renews_day
+        )
         details = {
             "outcome": outcome.value,
             "payments": found.payments,
@@ -230,18 +254,25 @@ class ResolveBankFile(Command):
             "waits_in_out": sent.is_in_out,
             "evidence": self.evidence,
         }
-        context.record("bank_file_resolved", file, details)
+        context.record("bank_file_resolved", file, details | ({"fresh_day": True} if renews_day else {}))
+        effect = self._describe_effect(sent, is_by_hand=days is not None, renews_day=renews_day)
+        return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}", warning=_joined(warnings))
+
+    def _describe_effect(self, sent: SentFile, *, is_by_hand: bool, renews_day: bool) -> str:
+        outcome = self.outcome
         effect = {
             Resolution.RECEIVED: "counts as submitted",
             Resolution.RESEND: "will be uploaded again with the same id",
             Resolution.CANCEL: "will be cancelled; its payments fail at the next status check",
         }[outcome]
-        if outcome is Resolution.RESEND and find_days_by_hand(context.connection) is not None:
+        if renews_day:
+            effect = "goes to the next take, with the same id and a fresh execution day"
+        elif outcome is Resolution.RESEND and is_by_hand:
             effect = "goes to the next take, unchanged"
         if sent.is_in_out and outcome is not Resolution.RECEIVED:
-            show = command_line("bank files show", file)
+            show = command_line("bank files show", self.file)
             effect += f". If the bank's client takes it first, nothing changes: see `{show}`"
-        return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}", warning=warning)
+        return effect
 
     def _require_unpaid(self, context: Context, file: SentFile) -> str | None:
         """Refuse if the bank may have got or paid the file since operators asked it; return any warning."""

@@ -70,48 +70,17 @@ class MatchFile(Command):
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.RELEASE_0_12, "cannot assign a debit to a payment file")
         connection = context.connection
-        debit = self._lock_debit(context)
+        debit = lock_debit(context, self.bank, self.line)
         transfers = self._choose_payments(connection, debit)
         ids = [transfer.end_to_end_id for transfer in transfers]
         if any(action["details"]["payments"] != ids for action in context.approved_effect or ()):
             raise CommandFailed(f"the payments of {self.file} have changed since this was proposed")
-        for waiting in decision_store.find_waiting_assignments(connection):
-            if waiting["statement_line"] == self.line or {*waiting["end_to_end_ids"]} & {*ids}:
-                raise CommandFailed(
-                    f"{waiting['statement_line']} is already being assigned to {waiting['message_id']}:"
-                    " wait until the connector has done that"
-                )
-        decision_store.add(connection, self.file, ids, debit=self.line)
-        details = {
-            "file": self.file,
-            "payments": ids,
-            "amount": debit.amount_minor,
-            "currency": debit.currency,
-        }
-        context.record("debit_assigned", f"{self.bank}/{self.line}", details)
+        details = queue_assignment(context, self.bank, debit, self.file, ids)
         amount = money(debit.amount_minor, debit.currency)
         text = f"{amount} of {self.line} is assigned to {self.file}; payments that will settle: {len(ids)}"
         failed = sum(transfer.is_refused for transfer in transfers)
         warning = f"payments that had failed, so that their money may have been paid twice: {failed}"
         return Result(details, text, warning=warning if failed else None)
-
-    def _lock_debit(self, context: Context) -> UnexplainedDebit:
-        connection = context.connection
-        stored = suspense_store.lock_debit(connection, self.bank, self.line)
-        if stored is None:
-            raise CommandFailed(f"bank {self.bank} has reported no debit {self.line}")
-        debits = find_debits_in_suspense(connection, lines=[self.line])
-        if not debits or decision_store.find_unexplained_debit(connection, self.line) is None:
-            raise CommandFailed(
-                f"{self.line} is not an unexplained debit in suspense: it is booked or assigned, or the bank"
-                " reports it as a charge, a reversal or a known payment"
-            )
-        if stored.takes_nothing:
-            # It will reverse the credit that offsets it.
-            suspense_store.mark_debit_decided(
-                connection, stored.debit_id, reverses_nothing=False, now=context.now
-            )
-        return debits[0]
 
     def _choose_payments(self, connection: Connection, debit: UnexplainedDebit) -> Sequence[OurTransfer]:
         name = self.file
@@ -142,6 +111,48 @@ class MatchFile(Command):
                 f" {money(total_minor, debit.currency)}: name those that it paid with --payment; see `{show}`"
             )
         return transfers
+
+
+def lock_debit(context: Context, bank: str, line: str) -> UnexplainedDebit:
+    """Lock an unexplained debit in suspense, in order to assign it."""
+    connection = context.connection
+    stored = suspense_store.lock_debit(connection, bank, line)
+    if stored is None:
+        raise CommandFailed(f"bank {bank} has reported no debit {line}")
+    debits = find_debits_in_suspense(connection, lines=[line])
+    if not debits or decision_store.find_unexplained_debit(connection, line) is None:
+        raise CommandFailed(
+            f"{line} is not an unexplained debit in suspense: it is booked or assigned, or the bank"
+            " reports it as a charge, a reversal or a known payment"
+        )
+    if stored.takes_nothing:
+        # It will reverse the credit that offsets it.
+        suspense_store.mark_debit_decided(
+            connection, stored.debit_id, reverses_nothing=False, now=context.now
+        )
+    return debits[0]
+
+
+def queue_assignment(
+    context: Context, bank: str, debit: UnexplainedDebit, file: str, ids: Sequence[str]
+) -> dict[str, object]:
+    """Have the connector settle these payments with a locked debit; return the details of the action."""
+    line = debit.statement_line
+    for waiting in decision_store.find_waiting_assignments(context.connection):
+        if waiting["statement_line"] == line or {*waiting["end_to_end_ids"]} & {*ids}:
+            raise CommandFailed(
+                f"{waiting['statement_line']} is already being assigned to {waiting['message_id']}:"
+                " wait until the connector has done that"
+            )
+    decision_store.add(context.connection, file, ids, debit=line)
+    details: dict[str, object] = {
+        "file": file,
+        "payments": ids,
+        "amount": debit.amount_minor,
+        "currency": debit.currency,
+    }
+    context.record("debit_assigned", f"{bank}/{line}", details)
+    return details
 
 
 class ReviewPayees(Command):

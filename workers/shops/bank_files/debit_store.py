@@ -12,13 +12,13 @@ from banks.iso20022.statements.decision_store import SUPPLEMENT_MARK
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 
-_DEBIT: Final = "l.statement_line, l.account, l.currency, l.amount_minor"
+_DEBIT: Final = "l.statement_line, l.account, l.currency, l.amount_minor, l.named_file"
 _IN_SUSPENSE: Final = f"""
     SELECT {_DEBIT}, least(l.booked_on, s.last_day) AS day, d.received_at
     FROM bank_debits AS d
     CROSS JOIN LATERAL (
         SELECT statement_line, is_credit, kind, account, currency, amount_minor, booked_on, statement_id,
-               end_to_end_id
+               end_to_end_id, named_file
         FROM connector.lines WHERE statement_line = d.statement_line {FENCE}) AS l
     LEFT JOIN connector.statements AS s ON (s.account, s.statement_id) = (l.account, l.statement_id)
     WHERE {is_unmatched_debit_sql("d")} AND {IS_UNEXPLAINED}
@@ -51,6 +51,14 @@ def find_debits_of_account(connection: Connection, account: str, *, since: date)
         text(f"{query} ORDER BY day, statement_line"), {"account": account, "since": since}
     )
     return [UnexplainedDebit(**row._asdict()) for row in rows]
+
+
+def find_bank_of_debit(connection: Connection, statement_line: str) -> str | None:
+    """Return the bank that has reported a debit in suspense."""
+    query = f"""SELECT bank_id FROM bank_debits AS d
+                WHERE {is_unmatched_debit_sql("d")} AND statement_line = :line"""
+    bank_id: str | None = connection.scalar(text(query), {"line": statement_line})
+    return bank_id
 
 
 def find_unbooked_assignments(connection: Connection, since: date) -> list[tuple[str, date]]:

@@ -10,7 +10,9 @@ from accounting.reconciliation.store import OperatingAccount
 from banks.iso20022.payments.file_store import may_have_left_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
+from ledger.references import comparable
 from ledger.statement_order import in_order
+from workers.shops.bank_accounts.store import QUIET_DAYS_CONFIRMED
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,3 +83,18 @@ def sum_payable(
         },
     )
     return int(payable_minor)
+
+
+def find_last_known_day(connection: Connection, account: str) -> date | None:
+    """Return the last day that an account's statements cover, or that operators have confirmed as quiet."""
+    day: date | None = connection.scalar(
+        text(f"""
+            SELECT greatest(
+                (SELECT max(last_day) FROM connector.statements WHERE account = :account),
+                (SELECT max(CAST(details ->> 'through' AS date)) FROM operator_actions
+                 WHERE subject IN (SELECT bank_id FROM connector.calendars) AND action = :action
+                   AND {comparable_sql("(details ->> 'account')")} = :key))
+        """),
+        {"account": account, "key": comparable(account), "action": QUIET_DAYS_CONFIRMED},
+    )
+    return day

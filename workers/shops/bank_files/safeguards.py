@@ -1,14 +1,15 @@
 """What must be true before operators fail a file's payments, or have them sent again."""
 
-from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from collections.abc import Collection, Sequence
+from datetime import UTC, date, datetime, timedelta
+from typing import Final
 
 from sqlalchemy import Connection
 
 from accounting.actions.result import command_line
 from accounting.amounts import money
 from accounting.errors import CommandFailed, NotYet
-from banks.iso20022.calendar_store import find_paying_calendar
+from banks.iso20022.calendar_store import find_days_by_hand, find_paying_calendar
 from banks.iso20022.payments.file_store import FilePayment, SentFile
 from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_files
 from banks.iso20022.payments.lapsing import WAITING_BUSINESS_DAYS, first_day_to_cancel
@@ -16,13 +17,23 @@ from banks.iso20022.statements.coverage import find_missing_statement
 from banks.iso20022.statements.decision_store import find_waiting_assignments
 from workers.shops.bank_files.awaited_store import find_awaited_statements
 from workers.shops.bank_files.debit_store import find_debits_of_account
+from workers.shops.bank_files.gap_store import find_last_known_day
+
+QUIET_DAYS: Final = "this bank has no statement on a quiet day: check that you have its newest"
 
 
 def require_no_debit(
-    connection: Connection, name: str, file: SentFile, payments: Sequence[FilePayment]
+    connection: Connection,
+    name: str,
+    file: SentFile,
+    payments: Sequence[FilePayment],
+    *,
+    explained: Collection[str] = (),
 ) -> str | None:
     """
     Refuse while an unexplained debit fits these pending payments; return a warning about any other.
+
+    The caller assigns the `explained` debits to the file's other payments.
 
     Raises:
         CommandFailed: the bank may have paid them under other ids.
@@ -37,9 +48,11 @@ def require_no_debit(
         waiting = "; ".join(statement.next_step for statement in statements)
         raise NotYet(f"a statement that is not booked yet may show {name} as paid: {waiting}")
     # A day earlier, for a bank in another time zone.
-    since = min(file.created_at.astimezone(UTC).date(), file.execution_day) - timedelta(days=1)
+    since = file.first_day - timedelta(days=1)
     debits = find_debits_of_account(connection, file.account, since=since)
-    debits = [debit for debit in debits if debit.currency == file.currency]
+    debits = [
+        debit for debit in debits if debit.currency == file.currency and debit.statement_line not in explained
+    ]
     fitting = find_fitting_files(connection, debits, with_ended=False)
     total_minor = sum(payment["amount"] for payment in payments)
     for debit in debits:
@@ -48,7 +61,8 @@ def require_no_debit(
             raise CommandFailed(
                 f"the debit {debit.statement_line} of {money(debit.amount_minor, debit.currency)} on"
                 f" {debit.day} may have paid these payments of {name}. Ask the bank what it paid, and then"
-                f" assign it with `{command_line('suspense match-file')}`, or book it as something else"
+                f" assign it with `{command_line('suspense match-file')}`, or book it as something else. If"
+                f" the signer left out some payments, use `{command_line('bank files left-out')}`"
             )
     if later := [debit for debit in debits if debit.day >= since]:
         return (
@@ -61,7 +75,39 @@ def require_no_debit(
 def _covers(fit: FittingFile, payments: Sequence[FilePayment]) -> bool:
     if fit.state != "pending":
         return False
-    return not fit.single_payments or any(payment["amount"] == fit.amount for payment in payments)
+    if fit.is_named_part or not fit.single_payments:
+        return True
+    return any(payment["amount"] == fit.amount for payment in payments)
+
+
+def require_statements(connection: Connection, name: str, file: SentFile, now: datetime) -> str | None:
+    """
+    Refuse while a statement is missing that may have a file's debit; return a warning if that is not known.
+
+    Raises:
+        NotYet: a statement is missing, from the file's first day up to yesterday.
+    """
+    calendar = find_paying_calendar(connection)
+    # The bank's yesterday, where its time zone is known.
+    by_hand = find_days_by_hand(connection)
+    today = now.astimezone((by_hand or calendar.days).zone).date()
+    if missing := find_missing_statement(
+        connection, file.account, calendar, since=file.first_day, today=today
+    ):
+        raise NotYet(f"the bank may have paid {name}: {missing}. Add that statement first")
+    if calendar.every_business_day:
+        return None
+    if by_hand is None:
+        return QUIET_DAYS
+    known_day = max(
+        find_last_known_day(connection, file.account) or date.min, file.first_day - timedelta(days=1)
+    )
+    if unknown_day := next(by_hand.business_days(known_day, today), None):
+        raise NotYet(
+            f"the bank may have paid {name} on {unknown_day}. Add that statement first, or confirm that the"
+            f" account had no entries, on the to-do list or with `{command_line('bank account quiet')}`"
+        )
+    return None
 
 
 def find_obstacle_to_lapse(connection: Connection, name: str, file: SentFile, now: datetime) -> str | None:
@@ -86,6 +132,6 @@ def find_obstacle_to_lapse(connection: Connection, name: str, file: SentFile, no
             f"the bank may still pay it. It can be cancelled from {first_day}, once {WAITING_BUSINESS_DAYS}"
             " business days have passed since both its execution day and its hand-over"
         )
-    since = min(file.execution_day, handed_over_on, file.created_at.astimezone(UTC).date())
+    since = min(file.first_day, handed_over_on)
     missing = find_missing_statement(connection, file.account, calendar, since=since, today=today)
     return missing and f"the bank may have paid it: {missing}. Get that statement first"

@@ -262,6 +262,18 @@ def a_file_that_a_stop_holds(world):
     return (file,)
 
 
+@case("bank files left-out")
+def a_payment_that_the_signer_left_out(world):
+    file, _ = add_submitted_file(world.harness, 7_654)
+    add_debit_without_ids(world.harness, 7_654)
+    world.harness.execute(
+        "INSERT INTO connector.transfers (end_to_end_id, amount_minor, currency, account, instant, state,"
+        " message_id) VALUES (:file, 123, 'EUR', 'ACC', false, 'pending', :file)",
+        file=file,
+    )
+    return file, "--payment", file, "--evidence", "a letter"
+
+
 @case("bank files lost")
 def a_missing_file(world):
     _a_payment_file(world, "now()")

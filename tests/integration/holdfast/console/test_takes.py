@@ -2,6 +2,7 @@
 
 import json
 import stat
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -9,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from banks.iso20022.added.delivery import Delivery
 from holdfast.cli.app import main
 from holdfast.console.pages import taking
-from tests.integration.holdfast.console.office import value_of
+from tests.integration.holdfast.console.office import text_of, value_of
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import answering_dry_runs
 from tests.workflow_support.events import fresh
@@ -154,3 +155,46 @@ def test_take_command_leaves_payments_waiting_if_it_cannot_save(
     assert main(["bank", "files", "take", str(tmp_path / "bank.toml" / "downloads")]) == 1
     assert "nothing was taken" in capsys.readouterr().err
     assert connector.query("SELECT request_id FROM connector.file_requests") == []
+
+
+@pytest.fixture
+def taker(office):
+    """Ada, at a console that remembers no take of an earlier test."""
+    with office.another_console() as url, office.logged_in(office.ada, url) as ada:
+        yield ada
+
+
+@pytest.mark.parametrize("clicks_at_once", [1, 2])
+def test_second_click_on_take_shows_the_first_clicks_file(connector, taker, clicks_at_once):
+    token = value_of(taker.get("/bank"), "token")
+    with answering(connector), ThreadPoolExecutor(clicks_at_once) as clicks:
+        pages = [*clicks.map(lambda _: text_of(taker.submit("/bank/take", token=token)), range(2))]
+    [file] = connector.kept.names()
+    for page in pages:
+        assert file in page
+        assert "Your last take" not in page
+
+
+def test_take_from_another_page_says_that_it_has_no_file(connector, taker):
+    tokens = [value_of(taker.get("/bank"), "token") for _ in range(2)]
+    with answering(connector):
+        *_, second = [taker.submit("/bank/take", token=token) for token in tokens]
+    assert "Your last take has no file" in text_of(second)
+
+
+def test_pause_after_a_take_names_the_file_that_must_not_be_signed(office, connector, file, ada):
+    assert "Do not sign" not in ada.read("/bank")
+    done = ada.run("/actions/pause", why="a theft")
+    office.harness.execute("DELETE FROM payout_pauses")
+    assert f"Do not sign {file}." in text_of(done)
+
+
+def test_paid_file_says_so_and_cannot_be_downloaded(connector, file, ada):
+    debit = iso.Entry("40.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT")
+    connector.receive("day.xml", iso.statement([debit], "40.00", "0.00"))
+    page = ada.read(f"/bank/file?id={file}")
+    assert f"{file} Paid" in page
+    assert "The bank has paid this file." in page
+    assert "Do not sign" not in page
+    assert "Do not upload" not in ada.read("/bank/taken")
+    assert ada.submit(f"/bank/download?id={file}").status_code == 409

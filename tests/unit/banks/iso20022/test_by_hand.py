@@ -26,7 +26,6 @@ TAKEN = TakenFile(
     account="DE02",
     currency="EUR",
     execution_day=date(2026, 12, 18),
-    first_day=date(2026, 12, 17),
     created_at=datetime(2026, 12, 18, tzinfo=UTC),
     was_resolved=False,
     upload_stage="submitted",

@@ -209,6 +209,13 @@ class Marketplace:
         self.connector.reader.start()
         compare_payees(self.harness.engine, self.harness.transfer_tools)
 
+    def restore_empty_journal(self):
+        """Restart without the journal, whose files then count as written at this test's time."""
+        default = "ALTER TABLE connector.payment_files ALTER created_at SET DEFAULT"
+        self.connector.execute(f"{default} '{self.now.date()}'")
+        self.restart_connector(loses_journal=True)
+        self.connector.execute(f"{default} pg_catalog.clock_timestamp()")
+
     def close_days(self):
         """Run the relay's close of the days; return this account's recorded days."""
         record_closed_days(self.harness)

@@ -141,6 +141,7 @@ def test_resend_can_be_approved_once_a_later_statement_is_rejected(market, deliv
     statement = propose_statement(market, tmp_path)
     assert "not booked yet" in market.approve(resend).err
     assert market.cli.as_operator("grace", "proposal", "reject", statement, "--why", "wrong").exit_code == 0
+    market.connector.receive("day.xml", (tmp_path / "export.xml").read_bytes())
     assert market.approve(resend).exit_code == 0
     market.run_connector()
     take_and_sign(market)
@@ -162,3 +163,12 @@ def test_file_written_after_an_awaited_statement_can_be_signed(market, delivery,
     market.pass_hours(1)
     pay_by_hand(market, 4_000)
     assert market.paid()["a"] == 4_000
+
+
+@pytest.mark.parametrize(("seller", "is_warned"), [(None, True), ("s-a", True), ("s-b", False)])
+def test_stop_warns_of_the_taken_file_that_has_its_payment(market, seller, is_warned):
+    file = withdraw_and_take(market, 4_000)
+    stop = ("seller", "freeze", market.shop.id, seller, "--reason=review") if seller else ("payouts", "pause")
+    result = market.cli(*stop, "--why", "a theft")
+    assert result.exit_code == 0
+    assert (f"warning: do not sign {file}" in result.err) == is_warned
