@@ -1,22 +1,16 @@
 """Small text files: atomic writes, and reads that accept any byte order mark and line ending."""
 
-import codecs
 import contextlib
-import itertools
+import io
 import json
 import os
 import secrets
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import cast
 
 _OWNER_ONLY = 0o600
-_CHUNK_BYTES = 64 * 1024
-# UTF-32 comes first: its little-endian mark begins with that of UTF-16.
-_MARKED_ENCODINGS = (
-    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
-    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
-)
 
 
 class BadText(ValueError):
@@ -24,25 +18,17 @@ class BadText(ValueError):
 
 
 def decode_text(raw: bytes) -> str:
-    """Decode UTF-8, or the encoding of a byte order mark; strip the BOM and convert line ends to LF.
+    """Decode UTF-8, UTF-16 or UTF-32; strip a byte order mark, and convert line ends to LF.
 
     Notepad writes a UTF-8 mark, and `>` in Windows PowerShell writes UTF-16.
 
     Raises:
         BadText: the bytes are in another encoding.
     """
-    encoding = _encoding_of(raw)
-    try:
-        text = raw.decode(encoding)
-    except UnicodeDecodeError as error:
-        raise BadText(f"byte {error.start} is not {encoding.upper()} text; save the file as UTF-8") from None
+    text = "".join(_decode_lines(io.BufferedReader(io.BytesIO(raw))))
     if "\x00" in text:
-        raise BadText("contains NUL bytes, like UTF-16 without a byte order mark; save the file as UTF-8")
-    return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
-
-
-def _encoding_of(raw: bytes) -> str:
-    return next((name for marks, name in _MARKED_ENCODINGS if raw.startswith(marks)), "utf-8")
+        raise BadText("contains NUL characters; save the file as UTF-8 text")
+    return text
 
 
 def stream_lines(path: Path | None) -> Iterator[str]:
@@ -50,18 +36,19 @@ def stream_lines(path: Path | None) -> Iterator[str]:
     if path is None and not hasattr(sys.stdin, "buffer"):
         yield from sys.stdin
         return
-    with path.open("rb") if path else contextlib.nullcontext(sys.stdin.buffer) as file:
-        first = file.read(_CHUNK_BYTES)
-        encoding = _encoding_of(first)
-        rest = ""
-        chunks = itertools.chain([first], iter(lambda: file.read(_CHUNK_BYTES), b""))
-        try:
-            for text in codecs.iterdecode(chunks, encoding.replace("utf-8", "utf-8-sig")):
-                *lines, rest = (rest + text).splitlines(keepends=True)
-                yield from lines
-        except UnicodeDecodeError:
-            raise BadText(f"is not {encoding.upper()} text; save the file as UTF-8") from None
-        yield rest
+    yield from _decode_lines(
+        path.open("rb") if path else io.BufferedReader(cast("io.RawIOBase", sys.stdin.buffer))
+    )
+
+
+def _decode_lines(file: io.BufferedReader) -> Iterator[str]:
+    # The standard library's only function that tells the forms of Unicode apart; it needs no JSON.
+    encoding = json.detect_encoding(file.peek())
+    try:
+        with io.TextIOWrapper(file, encoding) as lines:
+            yield from lines
+    except UnicodeDecodeError as error:
+        raise BadText(f"is not {error.encoding.upper()} text; save the file as UTF-8") from None
 
 
 def read_text(path: Path, *, max_bytes: int | None = None) -> str:

@@ -47,6 +47,8 @@ def derive_reference(prefix: str, shop_id: str, order_id: str) -> str | None:
 
     The result must never change: it is part of the order's content, and `holdfast-client` derives the same.
     """
+    from stdnum.iso7064 import mod_97_10  # noqa: PLC0415 - slow to import, and every command loads this module
+
     if not _DERIVING_PREFIX.fullmatch(prefix):
         return None
     body = prefix
@@ -54,5 +56,5 @@ def derive_reference(prefix: str, shop_id: str, order_id: str) -> str | None:
     for _ in range(_HASH_LENGTH):
         rest, digit = divmod(rest, len(_HASH_ALPHABET))
         body += _HASH_ALPHABET[digit]
-    number = int("".join(str(int(character, 36)) for character in f"{body}RF00"))
-    return f"RF{98 - number % 97:02d}{body}"
+    check_digits = mod_97_10.calc_check_digits(f"{body}RF")
+    return f"RF{check_digits}{body}"

@@ -3,29 +3,23 @@
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
+from functools import cache
 from zoneinfo import ZoneInfo
 
 _SATURDAY = 5
 _LONGEST_HOLIDAY_DAYS = 60
 
 
-def easter(year: int) -> date:
-    """Return Easter Sunday of the Gregorian calendar (the anonymous algorithm of Meeus and Butcher)."""
-    golden = year % 19
-    century, of_century = divmod(year, 100)
-    leap, rest = divmod(century, 4)
-    moon = (19 * golden + century - leap - (century - (century + 8) // 25 + 1) // 3 + 15) % 30
-    sunday = (32 + 2 * rest + 2 * (of_century // 4) - moon - of_century % 4) % 7
-    correction = (golden + 11 * moon + 22 * sunday) // 451
-    month, day = divmod(moon + sunday - 7 * correction + 114, 31)
-    return date(year, month, day + 1)
-
-
 def is_target_holiday(day: date) -> bool:
     """Whether TARGET, the euro settlement system, is closed on this weekday."""
-    if (day.month, day.day) in {(1, 1), (5, 1), (12, 25), (12, 26)}:
-        return True
-    return day - easter(day.year) in {timedelta(days=-2), timedelta(days=1)}
+    return day in _target_holidays(day.year)
+
+
+@cache
+def _target_holidays(year: int) -> frozenset[date]:
+    from holidays import financial_holidays  # noqa: PLC0415 - slow to import, and most commands need no calendar
+
+    return frozenset(financial_holidays("XECB", years=year))
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 import re
 
 from schwifty import IBAN
+from stdnum.iso7064 import mod_97_10
 
 from schemas.countries import COUNTRIES
 
@@ -25,7 +26,7 @@ def is_iban(number: str) -> bool:
     compact = _compact(number)
     if not (number.isascii() and _SHAPE.fullmatch(compact)):
         return False
-    return _remainder(compact[4:] + compact[:4]) == 1
+    return mod_97_10.is_valid(compact[4:] + compact[:4])
 
 
 def is_other_account(shown: str, sent: str) -> bool:
@@ -51,11 +52,7 @@ def is_qr_iban(number: str) -> bool:
 
 def check_digits(country: str, account: str) -> str:
     """Return the two digits that make an IBAN of a country's code and a national account number."""
-    return f"{98 - _remainder(f'{account}{country}00'):02d}"
-
-
-def _remainder(characters: str) -> int:
-    return int("".join(str(int(character, 36)) for character in characters)) % 97
+    return mod_97_10.calc_check_digits(account + country)
 
 
 def find_ibans(text: str) -> list[str]:

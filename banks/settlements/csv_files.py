@@ -4,13 +4,15 @@ import csv
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
-from io import BytesIO
 from itertools import islice
-from typing import IO, Final, Literal, Protocol
+from pathlib import Path
+from typing import Final
+
+from bs4 import UnicodeDammit
 
 from banks.iso20022.formats.amounts import WrongAmount, minor_units
 from banks.iso20022.formats.lenient_text import read_text
-from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
 from schemas.currencies import CURRENCY_DIGITS
 
 _MAX_TITLE_ROWS: Final = 30
@@ -31,20 +33,8 @@ _NUMBER: Final = {
 }
 
 
-class BinaryFile(Protocol):
-    """A path, or content in memory."""
-
-    def open(self, mode: Literal["rb"], /) -> IO[bytes]: ...
-
-
-@dataclass(frozen=True, slots=True)
-class InMemory:
-    """Stands in for a path, so that a list is never written to disk."""
-
-    content: bytes
-
-    def open(self, _mode: str) -> IO[bytes]:
-        return BytesIO(self.content)
+# A list's text, or the path of a provider's report.
+Source = str | Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,15 +57,20 @@ class Row:
         return self.cells.get(normalize(column), "")
 
 
+def decode_list(content: bytes) -> str:
+    """Return the text of a list in UTF-8, in Windows-1252, or in the encoding of its byte order mark."""
+    return UnicodeDammit(content, user_encodings=USUAL_ENCODINGS).unicode_markup or ""
+
+
 def normalize(name: str) -> str:
     """Return a name in lower case, with underscores between its words."""
     return "_".join(name.lower().split())
 
 
-def find_header(path: BinaryFile, names: Collection[str]) -> Header | None:
+def find_header(source: Source, names: Collection[str]) -> Header | None:
     """Return the first row near the top that has at least two of these normalized column names."""
     try:
-        for number, line in enumerate(islice(_lines(path), _MAX_TITLE_ROWS + 1), start=1):
+        for number, line in enumerate(islice(_lines(source), _MAX_TITLE_ROWS + 1), start=1):
             for delimiter in _DELIMITERS:
                 columns = _split_names(line, delimiter)
                 if len({column for column in columns if column in names}) > 1:
@@ -86,12 +81,12 @@ def find_header(path: BinaryFile, names: Collection[str]) -> Header | None:
     return None
 
 
-def guess_header(path: BinaryFile) -> Header | None:
+def guess_header(source: Source) -> Header | None:
     """Return the row near the top with the most names, to say what a file has instead of the wanted ones."""
     try:
         rows = [
             Header(number, delimiter, _split_names(line, delimiter))
-            for number, line in enumerate(islice(_lines(path), _MAX_TITLE_ROWS + 1), start=1)
+            for number, line in enumerate(islice(_lines(source), _MAX_TITLE_ROWS + 1), start=1)
             for delimiter in _DELIMITERS
         ]
     except Unreadable:
@@ -108,7 +103,7 @@ def _split_names(line: str, delimiter: str) -> tuple[str, ...]:
 
 
 def read_rows(
-    path: BinaryFile,
+    source: Source,
     header: Header,
     columns: Iterable[str],
     *,
@@ -126,7 +121,7 @@ def read_rows(
     for name in places:
         if header.columns.count(name) > 1:
             raise Unreadable(f"has two columns named {name}: remove one")
-    below = islice(_lines(path), header.line, None)
+    below = islice(_lines(source), header.line, None)
     reader = csv.reader(below, delimiter=header.delimiter, skipinitialspace=True, strict=True)
     width = len(header.columns)
     try:
@@ -149,19 +144,27 @@ def read_rows(
         raise Unreadable(f"line {header.line + reader.line_num} is not valid CSV: {error}") from None
 
 
-def _lines(path: BinaryFile) -> Iterator[str]:
+def _lines(source: Source) -> Iterator[str]:
     rest = ""
-    with path.open("rb") as file:
-        for chunk in read_text(file):
-            text = rest + chunk.replace("\ufeff", "")
-            # A carriage return at the end may be the first half of a line break.
-            end = max(text.rfind("\n"), text.rfind("\r", 0, -1)) + 1
-            yield from _LINE.findall(text, 0, end)
-            rest = text[end:]
-            if len(rest) > _MAX_ROW_CHARACTERS:
-                raise Unreadable(f"has a line of more than {_MAX_ROW_CHARACTERS} characters")
+    for chunk in _chunks(source):
+        text = rest + chunk.replace("\ufeff", "")
+        # A carriage return at the end may be the first half of a line break.
+        end = max(text.rfind("\n"), text.rfind("\r", 0, -1)) + 1
+        yield from _LINE.findall(text, 0, end)
+        rest = text[end:]
+        if len(rest) > _MAX_ROW_CHARACTERS:
+            raise Unreadable(f"has a line of more than {_MAX_ROW_CHARACTERS} characters")
     if rest:
         yield rest
+
+
+def _chunks(source: Source) -> Iterator[str]:
+    if isinstance(source, str):
+        yield source
+        return
+    # A report is too large to decode at once, and must give the same lines again after a restore.
+    with source.open("rb") as file:
+        yield from read_text(file)
 
 
 def find_decimal_mark(rows: Iterable[Row], columns: Collection[str]) -> str | None:

@@ -1,12 +1,12 @@
-"""Parses a form with a file, as browsers send it (RFC 7578), in memory: the file must reach no disk."""
+"""Parses a form with a file, as browsers send it, in memory: the file must reach no disk."""
 
-from email.message import Message
-from email.parser import HeaderParser
-from typing import Final
+from io import BytesIO
+from threading import Event
+from typing import cast
+
+from python_multipart.multipart import Field, File, FormParser, parse_options_header
 
 from accounting.actions.fields import RawFile
-
-_MAX_HEADER_BYTES: Final = 2048
 
 
 def is_multipart(content_type: str) -> bool:
@@ -22,25 +22,32 @@ def parse_multipart(
     Raises:
         ValueError: the body is malformed or incomplete, or has too many parts.
     """
-    boundary = _parse_headers(f"Content-Type: {content_type}").get_boundary()
-    if not boundary:
-        raise ValueError("no boundary")
-    _, *parts, end = (b"\r\n" + body).split(b"\r\n--" + boundary.encode(), max_parts + 1)
-    if not end.startswith(b"--"):
-        raise ValueError("no closing boundary")
-    pairs = []
+    pairs: list[tuple[str, str]] = []
     files = []
-    for part in parts:
-        head_end = part.index(b"\r\n\r\n", 0, _MAX_HEADER_BYTES)
-        headers = _parse_headers(part[:head_end].decode().lstrip())
-        content = part[head_end:].removeprefix(b"\r\n\r\n")
-        name = str(headers.get_param("name", "", header="content-disposition"))
-        file_name = headers.get_filename()
-        pairs.append((name, content.decode() if file_name is None else file_name))
-        if file_name:
-            files.append(RawFile.of(file_name, content))
+
+    def add_pair(name: bytes | None, value: bytes | None) -> None:
+        if len(pairs) == max_parts:
+            raise ValueError("too many parts")
+        pairs.append(((name or b"").decode(), (value or b"").decode()))
+
+    def add_field(field: Field) -> None:
+        add_pair(field.field_name, field.value)
+
+    def add_file(file: File) -> None:
+        add_pair(file.field_name, file.file_name)
+        if file.file_name:
+            files.append(RawFile.of(file.file_name.decode(), cast("BytesIO", file.file_object).getvalue()))
+
+    ended = Event()
+    parser = FormParser(
+        "multipart/form-data",
+        add_field,
+        add_file,
+        on_end=ended.set,
+        boundary=parse_options_header(content_type)[1].get(b"boundary"),
+        config={"MAX_MEMORY_FILE_SIZE": len(body)},
+    )
+    parser.write(body)
+    if not ended.is_set():
+        raise ValueError("no closing boundary")
     return pairs, files
-
-
-def _parse_headers(text: str) -> Message:
-    return HeaderParser().parsestr(text)

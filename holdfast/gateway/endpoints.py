@@ -42,7 +42,6 @@ from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     ID_HEADER,
     MAX_BODY_BYTES,
-    MAX_EVENT_BYTES,
     SIGNATURE_HEADER,
     SINGLE_CONTENT_TYPE,
     TIMESTAMP_HEADER,
@@ -98,7 +97,7 @@ class Gateway:
         async def submit() -> _Submitted | None:
             messages.read_media_type(request, JSON_TYPE)
             event_id = messages.read_event_id(request)
-            data = await messages.read_body(request, MAX_EVENT_BYTES)
+            data = await messages.read_event_data(request)
             async with asyncio.timeout(DATABASE_SECONDS):
                 derived = await self._references.choose(bearer.shop_id, data) if model is OrderPaid else None
                 # The key may have been revoked while a slow client sent the body.
@@ -123,7 +122,7 @@ class Gateway:
             has_key = IDEMPOTENCY_HEADER in request.headers
             event_id = messages.read_event_id(request) if has_key else str(uuid4())
             token = links.derive_token(bearer, event_id)
-            data = links.add_link_id(await messages.read_body(request, MAX_EVENT_BYTES), token)
+            data = links.add_link_id(await messages.read_event_data(request), token)
             async with asyncio.timeout(DATABASE_SECONDS):
                 now = await self._access.admit_bearer(bearer, scopes)
             submission = messages.sign_event(bearer, SellerLinkRequested.TYPE, event_id, data, now)

@@ -5,7 +5,6 @@ Nothing stores the token, so it is derived from the API key and the idempotency 
 gets the same URL from any `api` process, and only the holder of the API key can compute it.
 """
 
-import codecs
 import hmac
 import json
 from collections.abc import Sequence
@@ -34,7 +33,7 @@ def derive_token(bearer: BearerKey, event_id: str) -> str:
 
 def add_link_id(body: bytes, token: str) -> bytes:
     """Return the event's `data`. The body's text is kept, so that it is validated like any other event's."""
-    body = body.removeprefix(codecs.BOM_UTF8).strip()
+    body = body.strip()
     try:
         given = json.loads(body.decode())
     except (ValueError, RecursionError):

@@ -30,6 +30,7 @@ from ledger.references import MAX_DERIVING_PREFIX_LENGTH
 from schemas.disputes import DisputeOpened
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
+    MAX_EVENT_BYTES,
     SINGLE_CONTENT_TYPE,
     Envelope,
     MalformedMessage,
@@ -122,6 +123,11 @@ async def read_body(request: Request, max_bytes: int, count: Callable[[int], Non
     return bytes(body)
 
 
+async def read_event_data(request: Request) -> bytes:
+    """Read the JSON of one event's data, without the byte order mark that some Windows programs write."""
+    return (await read_body(request, MAX_EVENT_BYTES)).removeprefix(codecs.BOM_UTF8)
+
+
 def sign_event(
     bearer: BearerKey, type_: str, event_id: str, data: bytes, now: datetime, *, reference: str | None = None
 ) -> Submission:
@@ -130,7 +136,7 @@ def sign_event(
 
     `reference` is the `bank_reference` for an order that has none.
     """
-    raw = _read_json_value(type_, data.removeprefix(codecs.BOM_UTF8))
+    raw = _read_json_value(type_, data)
     event = OwnEvent(id=event_id, source=f"/shops/{bearer.shop_id}", type=type_, time=now, data=raw)
     body = encode_event(event)
     envelopes = read_envelopes(body, SINGLE_CONTENT_TYPE)

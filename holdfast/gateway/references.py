@@ -1,6 +1,5 @@
 """Supplies the `bank_reference` of an order that is posted without one, before the API signs it."""
 
-import codecs
 import re
 from collections.abc import Sequence
 from typing import Final
@@ -36,7 +35,7 @@ class References:
     async def choose(self, shop_id: ShopId, body: bytes) -> str | None:
         """Return the reference that an order's body lacks; None if it has one, or no prefix fits."""
         try:
-            order = _ORDER.decode(body.removeprefix(codecs.BOM_UTF8))
+            order = _ORDER.decode(body)
         except (DecodeError, RecursionError, UnicodeDecodeError):
             return None
         if order.bank_reference is not None:

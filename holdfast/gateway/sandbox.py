@@ -25,7 +25,6 @@ from holdfast.gateway.routing import Endpoint
 from holdfast.gateway.sending import DATABASE_SECONDS
 from holdfast.sandbox.buyer import BankUnavailable, Buyer, Receipt, simulated_bank_url
 from infra.settings import Settings
-from schemas.envelope import MAX_EVENT_BYTES
 from schemas.event_data import Strict
 from schemas.fields import AmountMinor, ExternalId
 from schemas.inbound import describe_invalid, list_invalid
@@ -69,7 +68,7 @@ async def _post(
 
 async def _read_body(request: Request) -> _Body:
     messages.read_media_type(request, JSON_TYPE)
-    body = await messages.read_body(request, MAX_EVENT_BYTES)
+    body = await messages.read_event_data(request)
     try:
         return _Body.model_validate(normalize(_Body, decode(body)))
     except (DecodeError, UnicodeDecodeError, RecursionError):

@@ -17,10 +17,10 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec import Struct
+from nacl.bindings import crypto_core_ed25519_is_valid_point, crypto_sign_PUBLICKEYBYTES
 from nacl.exceptions import BadSignatureError
 from nacl.signing import VerifyKey
 
-from infra.crypto.ed25519_points import BadPublicKey, check_public_key
 from schemas.envelope import ID_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from schemas.reasons import QuarantineReason
 
@@ -102,10 +102,10 @@ def parse_ed25519_public(text: str) -> bytes:
     raw = _decode(text.strip())
     if raw is None:
         raise InvalidKey("the Ed25519 public key is not standard base64")
-    try:
-        check_public_key(raw)
-    except BadPublicKey as error:
-        raise InvalidKey(str(error)) from error
+    if len(raw) != crypto_sign_PUBLICKEYBYTES:
+        raise InvalidKey(f"an Ed25519 public key has {crypto_sign_PUBLICKEYBYTES} bytes, this has {len(raw)}")
+    if _public_key(raw) is None:
+        raise InvalidKey("the bytes are no Ed25519 public key, or one for which anybody could sign")
     return raw
 
 
@@ -347,11 +347,9 @@ def _is_signed(key: VerifyingKey, signature: bytes, signed: bytes) -> bool:
 @lru_cache(maxsize=16_384)
 def _public_key(raw: bytes) -> VerifyKey | None:
     """Load a key for libsodium, which verifies in half of OpenSSL's time; None if the key is unusable."""
-    try:
-        check_public_key(raw)
-    except BadPublicKey:
-        return None
-    return VerifyKey(raw)
+    # For a point of low order, anybody can make signatures that verify.
+    is_valid = len(raw) == crypto_sign_PUBLICKEYBYTES and crypto_core_ed25519_is_valid_point(raw)
+    return VerifyKey(raw) if is_valid else None
 
 
 def _decode(text: str) -> bytes | None:

@@ -2,7 +2,7 @@
 The decoder that accepts any bytes. It is a format of stored data, so its results must not change.
 
 Entries' ids derive from its text, and files that release 0.12 or an earlier one has read are read with it
-again after a restore. It also reads CSV files, and the first characters from which a format is recognised.
+again after a restore. It also reads providers' reports, and the first characters that show a format.
 """
 
 import codecs

@@ -3,6 +3,9 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+# For text that names no encoding. The last has a character for each byte that Windows-1252 leaves undefined.
+USUAL_ENCODINGS = ("utf-8", "windows-1252", "latin-1")
+
 
 class MessageKind(StrEnum):
     """The kinds of file that are read."""

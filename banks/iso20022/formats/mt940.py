@@ -22,7 +22,7 @@ from bs4.dammit import UnicodeDammit
 from banks.iso20022.formats.amounts import WrongAmount, minor_units
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
 from banks.iso20022.formats.lenient_text import CHUNK_BYTES, decode, read_text, wide_encoding
-from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
 from banks.iso20022.formats.references import given
 from banks.iso20022.ibans import find_ibans
 
@@ -36,8 +36,6 @@ _TAGS: dict[int | str, mt940.tags.Tag] = {61: mt940.tags.StatementGLS()}
 
 _MAX_FIELD_CHARACTERS = 20_000
 _FULL_LINE = 65
-# The last has a character for each byte that Windows-1252 leaves undefined.
-_USUAL_ENCODINGS = ("utf-8", "windows-1252", "latin-1")
 _ENTRY_START = re.compile(rb"(?:[\r\n]|@@):61:")
 _FIELD = re.compile(r":(20|21|25P?|28C?|13D?|34F|6[02][FM]?|61|64|65|86|90[CD]|NS):")
 _ENVELOPE = re.compile(r"^(?:-?\}|\{[1-5S]:).*?(?:\{4:|$)|^-(?:XXX)?\s*$")
@@ -214,7 +212,7 @@ def _lines(path: Path, encoding: str | None, *, as_release_0_12: bool) -> Iterat
 
 def _decoded(number: int, content: bytes, encoding: str | None) -> _Line:
     if encoding is None:
-        decoded = UnicodeDammit(content, known_definite_encodings=_USUAL_ENCODINGS).unicode_markup
+        decoded = UnicodeDammit(content, known_definite_encodings=USUAL_ENCODINGS).unicode_markup
         return _Line(number, _bare(decoded or ""), _bare(decode(content)))
     try:
         text = _bare(content.decode(encoding))

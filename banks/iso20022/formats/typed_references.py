@@ -10,6 +10,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations
 
+from stdnum.iso7064 import mod_97_10
+
 _LONGEST = 35
 # Trying every position for more separators than these would take too long.
 _MOST_SEPARATORS = 4
@@ -44,7 +46,7 @@ def is_creditor_reference(text: str) -> bool:
     """Whether a text without separators is an ISO 11649 reference with valid check digits."""
     if not _CREDITOR_REFERENCE.fullmatch(text):
         return False
-    return int("".join(str(int(character, 36)) for character in text[4:] + text[:4])) % 97 == 1
+    return mod_97_10.is_valid(text[4:] + text[:4])
 
 
 def find_creditor_references(text: str) -> set[str]:

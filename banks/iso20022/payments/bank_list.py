@@ -10,7 +10,14 @@ from banks.iso20022.formats.amounts import WrongAmount
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.own_ids import file_ids_in
 from banks.iso20022.ibans import check_iban
-from banks.settlements.csv_files import InMemory, Row, find_decimal_mark, find_header, parse_amount, read_rows
+from banks.settlements.csv_files import (
+    Row,
+    decode_list,
+    find_decimal_mark,
+    find_header,
+    parse_amount,
+    read_rows,
+)
 from schemas.currencies import CURRENCY_DIGITS
 
 COLUMNS: Final = ("file", "end_to_end_id", "amount", "currency", "account")
@@ -46,7 +53,7 @@ def read_bank_list(content: bytes) -> list[ListedFile]:
     Raises:
         Unreadable: names the first line that is wrong, and why.
     """
-    source = InMemory(content)
+    source = decode_list(content)
     header = find_header(source, COLUMNS)
     if header is None or not set(COLUMNS) <= set(header.columns):
         raise Unreadable(f"needs a header with the columns {', '.join(COLUMNS)}: save it as CSV")

@@ -20,17 +20,16 @@ def test_a_byte_order_mark_and_crlf_are_dropped(encoding, tmp_path, monkeypatch)
     assert read_json_object(path) == {"name": "Müller"}
 
 
-@pytest.mark.parametrize(("encoding", "message"), [("cp1252", "byte 1 is not UTF-8"), ("utf-16-le", "UTF-8")])
-def test_other_encodings_are_refused_with_advice(encoding, message, tmp_path):
-    (tmp_path / "file").write_bytes("Müller".encode(encoding))
+@pytest.mark.parametrize(
+    ("raw", "message"), [("Müller".encode("cp1252"), "is not UTF-8 text"), (b"password\x00", "NUL")]
+)
+def test_other_encodings_are_refused_with_advice(raw, message):
     with pytest.raises(BadText, match=message):
-        read_text(tmp_path / "file")
+        decode_text(raw)
 
 
-def test_utf16_without_a_bom_is_not_mistaken_for_utf8(tmp_path):
-    (tmp_path / "file").write_bytes("password".encode("utf-16-le"))
-    with pytest.raises(BadText, match="without a byte order mark"):
-        read_text(tmp_path / "file")
+def test_utf16_without_a_bom_is_not_mistaken_for_utf8():
+    assert decode_text("password".encode("utf-16-le")) == "password"
 
 
 def test_a_file_above_the_limit_is_refused_instead_of_cut(tmp_path):

@@ -10,8 +10,8 @@ from banks.iso20022.formats.amounts import WrongAmount
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
     Header,
-    InMemory,
     Row,
+    decode_list,
     find_decimal_mark,
     find_header,
     guess_header,
@@ -75,13 +75,6 @@ _FRACTION: Final = re.compile(r"\s*[.,]")
 _GROUPED_BY_COMMAS: Final = frozenset({"INR", "JPY", "KRW"})
 _ONE_GROUPING_COMMA: Final = re.compile(r"[-+(\u2212]?[1-9][0-9]{0,2},[0-9]{3}[-)]?")
 _THREE_DIGITS_AFTER_COMMA: Final = re.compile(r",[0-9]{3}\Z")
-# The codec in which spreadsheets save CSV in a currency's country, and its usual name.
-_ENCODINGS: Final = {
-    "CNY": ("gb18030", "GBK"),
-    "JPY": ("cp932", "Shift JIS"),
-    "KRW": ("cp949", "EUC-KR"),
-    **dict.fromkeys(("HKD", "TWD"), ("cp950", "Big5")),
-}
 
 
 class BadBalanceFile(ValueError):
@@ -112,47 +105,25 @@ def read_balances(content: bytes) -> BalanceList:
 
     Balances of 0 are skipped. Refuse a file that an earlier release has read only if it misread an amount, as
     0.50 for `INR.500`: the file may be in a pending proposal, or be repeated after a restore. Warn of a
-    doubtful id in `find_doubts` instead. For the same reason, the encoding of the currency's country is tried
-    only for a file that cannot be read otherwise.
+    doubtful id in `find_doubts` instead.
 
     Raises:
         BadBalanceFile: it does not, or a number or an id may not be what its author meant.
     """
+    text = decode_list(content)
     try:
-        return _read_list(content)
+        return _read_list(text)
     except BadBalanceFile as error:
-        problems = error.args
-    # Text with zeros is UTF-16 or UTF-32.
-    is_unicode = b"\0" in content or _decode(content, "utf-8") is not None
-    read_as = "Windows-1252"
-    for currency, (codec, name) in () if content.isascii() else _ENCODINGS.items():
-        if re.search(rf"(?i)\b{currency}\b".encode(), content) and (text := _decode(content, codec)):
-            try:
-                balances = _read_list(text.encode())
-            except BadBalanceFile as error:
-                if not is_unicode:
-                    problems = error.args
-                    read_as = name
-            else:
-                # In a list in another currency, this encoding's symbol would be a foreign one.
-                if balances.currency == currency:
-                    return balances
-    if not is_unicode:
-        other = "another encoding" if read_as == "GBK" else "another encoding, such as GBK"
-        problems += (f"the file was read as {read_as}: if it is in {other}, save it as CSV in UTF-8",)
-    raise BadBalanceFile(*problems)
+        is_unicode = content.endswith(text.encode()) or b"\0" in content
+        if is_unicode:
+            raise
+        advice = "if the file is in another encoding than Windows-1252, such as GBK, save it as CSV in UTF-8"
+        raise BadBalanceFile(*error.args, advice) from None
 
 
-def _decode(content: bytes, codec: str) -> str | None:
-    try:
-        return content.decode(codec)
-    except UnicodeDecodeError:
-        return None
-
-
-def _read_list(content: bytes) -> BalanceList:
+def _read_list(text: str) -> BalanceList:
     problems: _Problems = {}
-    rows = _read_rows(content, problems)
+    rows = _read_rows(text, problems)
     currency = next((row["currency"] for row in rows if row["currency"] in CURRENCY_DIGITS), "")
     amounts_minor, bad_amounts = _read_amounts(rows, currency, problems)
     total_minor = sum(amounts_minor.values())
@@ -181,11 +152,10 @@ def _read_list(content: bytes) -> BalanceList:
     return BalanceList(currency, by_seller, owed, skipped=len(lines) - len(owed))
 
 
-def _read_rows(content: bytes, problems: _Problems) -> list[Row]:
-    file = InMemory(content)
-    header = _read_header(file)
+def _read_rows(text: str, problems: _Problems) -> list[Row]:
+    header = _read_header(text)
     try:
-        rows = [*islice(read_rows(file, header, _COLUMNS, on_long_row=problems.__setitem__), _MAX_ROWS + 1)]
+        rows = [*islice(read_rows(text, header, _COLUMNS, on_long_row=problems.__setitem__), _MAX_ROWS + 1)]
     except Unreadable as error:
         raise BadBalanceFile(str(error)) from None
     if len(rows) > _MAX_ROWS:
@@ -193,8 +163,8 @@ def _read_rows(content: bytes, problems: _Problems) -> list[Row]:
     return [Row(row.line, row.cells | {"currency": row["currency"].upper()}) for row in rows]
 
 
-def _read_header(file: InMemory) -> Header:
-    header = find_header(file, _COLUMNS) or guess_header(file)
+def _read_header(text: str) -> Header:
+    header = find_header(text, _COLUMNS) or guess_header(text)
     if header is None:
         raise BadBalanceFile("has no header with the columns seller_id, amount and currency: save it as CSV")
     if missing := [name for name in _COLUMNS if name not in header.columns]:

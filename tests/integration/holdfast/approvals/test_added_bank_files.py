@@ -1,5 +1,6 @@
 """Two operators add a bank's files: on the command line and in the console, under their own logins."""
 
+import tempfile
 from contextlib import closing
 from dataclasses import replace
 from datetime import date
@@ -275,6 +276,11 @@ def test_oversized_file_is_refused_with_a_remedy(staff, tmp_path):
     (tmp_path / "large").write_bytes(large := bytes(MAX_BYTES + 20_000))
     assert "export fewer days" in staff.run(staff.ada, "bank", "files", "add", tmp_path / "large").err
     assert "larger than 10 MiB: export fewer days" in text_of(upload(staff.browser(staff.ada), large))
+
+
+def test_largest_upload_reaches_no_disk(staff, monkeypatch, tmp_path):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
+    assert upload(staff.browser(staff.ada), bytes(MAX_BYTES)).status_code == 200
 
 
 def test_upload_requires_a_login_and_the_forms_csrf_token(staff):

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from prometheus_client import REGISTRY
 
-from banks.iso20022.calendars import BankDays, easter, is_target_holiday, last_due
+from banks.iso20022.calendars import BankDays, is_target_holiday, last_due
 from banks.iso20022.formats.answers import read_returns
 from banks.iso20022.profile import BadProfile, read_profile
 from banks.iso20022.statements.continuity import Break, ReadStatement, find_problems
@@ -29,11 +29,6 @@ def test_payment_return_message_is_read_with_its_reason_code(tmp_path: Path) -> 
 
 
 def test_target_calendar_has_six_holidays_a_year() -> None:
-    assert [easter(year) for year in (2024, 2026, 2038)] == [
-        date(2024, 3, 31),
-        date(2026, 4, 5),
-        date(2038, 4, 25),
-    ]
     closed = [
         day for month in range(1, 13) for day in range(1, 29) if is_target_holiday(date(2026, month, day))
     ]

@@ -7,7 +7,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given
 from hypothesis import strategies as st
 
-from infra.crypto.ed25519_points import BadPublicKey, check_public_key
 from infra.crypto.signatures import (
     InvalidKey,
     Scheme,
@@ -97,8 +96,8 @@ def test_every_real_public_key_is_accepted(seed: bytes) -> None:
 @given(st.binary(max_size=40))
 def test_public_key_check_accepts_only_32_bytes_and_raises_no_unexpected_error(raw: bytes) -> None:
     try:
-        check_public_key(raw)
-    except BadPublicKey:
+        parse_ed25519_public(base64.b64encode(raw).decode())
+    except InvalidKey:
         return
     assert len(raw) == 32
 

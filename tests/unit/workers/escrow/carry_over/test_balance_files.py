@@ -158,36 +158,26 @@ def test_lakh_grouping_identifies_the_comma_as_thousands_separator():
 
 
 @pytest.mark.parametrize(
-    ("encoding", "row", "minor"),
+    ("encoding", "row"),
     [
-        ("gbk", "张三|￥1,250.00|CNY", 125_000),
-        # Its bytes happen to be valid UTF-8.
-        ("gbk", "Li|1250元|cny", 125_000),
+        ("gbk", "张三|￥1,250.00|CNY"),
         # The second byte of 億 and of ポ is the delimiter.
-        ("gbk", "億|1250|CNY", 125_000),
-        ("gb18030", "张三|¥1250|CNY", 125_000),
-        ("cp932", "ポチ|\\1,250,000|JPY", 1_250_000),
-        ("cp949", "김|1250원|KRW", 1_250),
-        ("cp950", "陳|1250元|TWD", 125_000),
+        ("gbk", "億|1250|CNY"),
+        ("cp932", "ポチ|\\1,250,000|JPY"),
+        ("cp949", "김|1250원|KRW"),
+        ("cp950", "陳|1250元|TWD"),
     ],
 )
-def test_a_list_is_read_in_the_encoding_of_its_currencys_country(encoding, row, minor):
-    content = f"seller_id|name|amount|currency\na|{row}".encode(encoding)
-    assert read_balances(content).amounts_minor == {"a": minor}
+def test_list_that_an_asian_encoding_garbles_is_refused_and_can_be_saved_as_utf8(encoding, row):
+    text = f"seller_id|name|amount|currency\na|{row}"
+    with pytest.raises(BadBalanceFile, match="such as GBK, save it as CSV in UTF-8"):
+        read_balances(text.encode(encoding))
+    assert [*read_balances(text.encode()).amounts_minor] == ["a"]
 
 
-@pytest.mark.parametrize(
-    ("text", "problem"),
-    [
-        ("卖家;金额;币种\na;5;CNY", "has '卖家, 金额, 币种'.*was read as GBK"),
-        (f"{HEADER}a;￥5;CNY\n合计;￥5;CNY", "line 3: this looks like a total row.*was read as GBK"),
-        (f"{HEADER}a;￥5;JPY", "is not a plain number.*such as GBK, save it as CSV in UTF-8"),
-        (f"{HEADER}a;￥5;GBP", "is not a plain number.*such as GBK, save it as CSV in UTF-8"),
-    ],
-)
-def test_the_refusal_of_a_file_in_gbk_names_the_encoding(text, problem):
-    with pytest.raises(BadBalanceFile, match=problem):
-        read_balances(text.encode("gbk"))
+def test_names_in_an_asian_encoding_do_not_change_the_amounts():
+    content = "seller_id,name,amount,currency\na,张三,1250.00,CNY".encode("gbk")
+    assert read_balances(content).amounts_minor == {"a": 125_000}
 
 
 def test_rupee_amount_with_a_decimal_comma_is_still_read():
