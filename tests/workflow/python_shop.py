@@ -8,7 +8,7 @@ import sys
 import threading
 from datetime import UTC, datetime
 
-from holdfast_client import Client, Consumer, Publisher, generate_key
+from holdfast_client import Consumer, Publisher, generate_key
 from tests.workflow_support.outsider import TIMEOUT_SECONDS
 from tests.workflow_support.plain_shops import PLAIN
 
@@ -32,17 +32,7 @@ class Shop:
     def add_key(self, *how):
         self._system.holdfast("shop", "key", "add", self.id, "--scope", "orders", "--scope", "sellers", *how)
 
-    def client(self, url=None, **changes):
-        options = {
-            "shop": self.id,
-            "key": self.folder / f"{self.id}.key",
-            "holdfast_keys": self.holdfast_keys,
-            "store": self.folder / "events.sqlite3",
-            "timeout_seconds": TIMEOUT_SECONDS,
-        }
-        return self._leaving.enter_context(Client(url or self._system.broker_url, **options | changes))
-
-    def publisher(self, **changes):
+    def publisher(self, url=None, **changes):
         options = {
             "shop": self.id,
             "key": self.folder / f"{self.id}.key",
@@ -50,11 +40,11 @@ class Shop:
             "reference_prefix": self.id,
             "timeout_seconds": TIMEOUT_SECONDS,
         }
-        return self._leaving.enter_context(Publisher(self._system.broker_url, **options | changes))
+        return self._leaving.enter_context(Publisher(url or self._system.broker_url, **options | changes))
 
-    def consume_until(self, is_complete):
+    def consume_until(self, is_complete, url=None):
         """Run a consumer until the list of its events meets a condition; return that list."""
-        consumer = Consumer(self._system.broker_url, shop=self.id, holdfast_keys=self.holdfast_keys)
+        consumer = Consumer(url or self._system.broker_url, shop=self.id, holdfast_keys=self.holdfast_keys)
         events = []
 
         def handle(event):
@@ -71,7 +61,15 @@ class Shop:
         assert is_complete(events), events
         return events
 
-    def run_program(self, program, **fields):
+    def await_event(self, type_, url=None, **fields):
+        """Consume events up to the first of a type with these fields, and return it."""
+
+        def find(events):
+            return [event for event in events if event.type == type_ and fields.items() <= event.data.items()]
+
+        return find(self.consume_until(find, url))[0]
+
+    def run_program(self, program, environment=None, **fields):
         """Run a program that is written for the shop `acme`, with these in its file; return its output."""
         given = {"shop": self.id, "reference_prefix": self.id, "broker_url": self._system.broker_url}
         given |= fields | json.loads(self.holdfast_keys.read_text())
@@ -79,7 +77,7 @@ class Shop:
         ran = subprocess.run(
             [sys.executable, "-c", re.sub("acme|ACME", self.id, program)],
             cwd=self.folder,
-            env={},
+            env=environment or {},
             capture_output=True,
             text=True,
             check=False,
@@ -98,16 +96,6 @@ class Shop:
             "bank_reference": f"{self.id} {order_id}",
             "splits": [{"seller_id": "s-1", "amount": amount}],
         }
-
-
-def until(client, type_):
-    """Handle events up to the first of a type, which is left unhandled; return them."""
-    seen = []
-    for event in client.events(idle_seconds=TIMEOUT_SECONDS):
-        seen.append(event)
-        if event.type == type_:
-            return seen
-    raise AssertionError(f"no {type_} in {seen}")
 
 
 def python_blocks(page):

@@ -8,9 +8,12 @@ import pytest
 
 from holdfast_client import InvalidData, Refused, Rejected, SigningKey, generate_key
 from tests.workflow.python_shop import ACCOUNT, Shop, python_blocks
+from tests.workflow_support.canaries import plant
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.harness import database_engine
 from tests.workflow_support.http_api import running_api
 from tests.workflow_support.system import CHECKOUT, sql
+from workers.payout.links.store import find_live_link
 
 README = CHECKOUT / "clients" / "python" / "README.md"
 _FORKING_SERVER = """
@@ -122,6 +125,24 @@ def test_async_methods_publish_encrypt_secrets_and_create_seller_links(system, s
     assert enrolled.type == "seller.accepted"
     assert link.url.startswith("https://pay.example.com/#")
     shop.consume_until(lambda events: any(event.answer_to == event_id for event in events))
+
+
+def test_seller_link_opens_the_page_and_its_token_is_never_stored(system, shop, api):
+    publisher = shop.publisher(api_url=api.url, page_url="https://pay.example.com/")
+    with pytest.raises(Rejected, match="page_disabled"):
+        publisher.create_seller_link("s-1", return_url="https://a.example")
+    public_key = generate_key(shop.folder / "page.key")
+    system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", public_key)
+    link = publisher.create_seller_link("s-1", locale="zh", return_url="https://a.example")
+    token = plant(link.url.removeprefix("https://pay.example.com/#"))
+    with (
+        database_engine(system.environment["HOLDFAST_DATABASE_URL"]) as engine,
+        engine.connect() as connection,
+    ):
+        live = find_live_link(connection, token)
+    assert (live.shop_name, live.seller_id, live.locale) == ("Acme", "s-1", "zh")
+    assert live.expires_at == link.expires_at
+    assert token not in repr(link)
 
 
 def test_forked_worker_uses_a_publisher_that_its_parent_is_using(shop, api):

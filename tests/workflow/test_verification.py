@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from holdfast_client import Rejected, generate_key
-from tests.workflow.python_shop import ACCOUNT, Shop, python_blocks, until
+from tests.workflow.python_shop import ACCOUNT, Shop, python_blocks
 from tests.workflow_support.http_api import HttpShop, add_api_key, running_api
 from tests.workflow_support.outsider import now
 from tests.workflow_support.system import CHECKOUT
@@ -21,12 +21,13 @@ def test_seller_can_withdraw_only_while_verified(system, tmp_path):
         system.holdfast("shop", "update", shop.id, "--verification", "required")
         public = generate_key(tmp_path / "compliance.key")
         system.holdfast("shop", "key", "add", shop.id, "--scope", "compliance", "--ed25519", public)
-        client = shop.client()
+        api = leaving.enter_context(running_api(system, tmp_path))
+        client = shop.publisher(api_url=api.url)
         password = {"password": "correct horse"}
         seller = {"seller_id": "s-1", "destination_id": "d-1"}
         client.request("seller.enrolled", seller, secrets=password | {"destination": ACCOUNT})
         client.request("order.paid", shop.order())
-        until(client, "hold.released")
+        shop.await_event("hold.released")
 
         def withdraw(withdrawal_id):
             data = seller | {"withdrawal_id": withdrawal_id, "amount": 400, "currency": "EUR"}
@@ -46,11 +47,10 @@ def test_seller_can_withdraw_only_while_verified(system, tmp_path):
         assert state() == "unverified"
 
         [example] = python_blocks(CHECKOUT / "docs/shops/verification.md")
-        api = leaving.enter_context(running_api(system, tmp_path))
         publisher = shop.publisher(key=tmp_path / "compliance.key", api_url=api.url)
         exec(example, {"holdfast": publisher})  # noqa: S102 - our own page
         withdraw("w-2")
-        assert until(client, "payout.settled")[-1].data["amount"] == 400
+        assert shop.await_event("payout.settled").data["amount"] == 400
         assert state() == "verified"
 
         own, compliance = (

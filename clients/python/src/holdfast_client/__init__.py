@@ -1,6 +1,5 @@
 """A shop's client for Holdfast. A `Publisher` sends events, and a `Consumer` receives."""
 
-from holdfast_client.client import Client
 from holdfast_client.consumer import Consumer
 from holdfast_client.errors import (
     BadKey,
@@ -18,16 +17,13 @@ from holdfast_client.keys import SigningKey, generate_key
 from holdfast_client.notices import adyen_notice, stripe_notice
 from holdfast_client.publisher import Publisher
 from holdfast_client.references import creditor_reference
-from holdfast_client.store import EventStore, SqliteStore
 
 __all__ = [
     "AnyEvent",
     "BadKey",
     "BadSignature",
-    "Client",
     "Consumer",
     "Event",
-    "EventStore",
     "HoldfastError",
     "InvalidData",
     "NoAnswer",
@@ -36,7 +32,6 @@ __all__ = [
     "Rejected",
     "SellerLink",
     "SigningKey",
-    "SqliteStore",
     "Unavailable",
     "adyen_notice",
     "creditor_reference",

@@ -2,15 +2,6 @@
 
 from holdfast_client.events import Event
 
-_CLIENT_ADVICE = (
-    "Wait again, or find the cause:\n"
-    "- an unregistered key, a malformed id or a wrong clock on this machine: `holdfast quarantine list` shows"
-    " the event\n"
-    "- a webhook or --discard takes the shop's events: see `holdfast shop webhook show SHOP`\n"
-    "- a worker is stopped or behind: see `holdfast doctor`\n"
-    "- otherwise, a Consumer or a client with another store has received the answer"
-)
-
 
 class HoldfastError(Exception):
     """The base class of this package's errors. They can be pickled, as task queues require."""
@@ -55,7 +46,7 @@ class Unavailable(HoldfastError):
 class NoAnswer(HoldfastError):
     """No answer arrived in time. This is not a rejection: Holdfast may still act on the event."""
 
-    def __init__(self, event_id: str, seconds: float, advice: str = _CLIENT_ADVICE) -> None:
+    def __init__(self, event_id: str, seconds: float, advice: str) -> None:
         super().__init__(f"no answer to event {event_id} within {seconds:g} s. {advice}")
         self.event_id = event_id
 

@@ -4,7 +4,7 @@ import json
 import re
 import time
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -16,6 +16,7 @@ from holdfast_client.event_types import QUERIES, SUBJECTS
 from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath, check_shop_id
 from holdfast_client.lenient import Id, normalize, normalize_id, repair_dispute_reason
 from holdfast_client.outages import log
+from holdfast_client.references import derive_reference
 
 CONTENT_TYPE = "application/cloudevents+json"
 
@@ -38,22 +39,22 @@ class Outgoing:
 
 
 class Sender:
-    """Encodes, seals and signs one shop's events; `find_reference` gives an order's `bank_reference`."""
+    """Encodes, seals and signs one shop's events."""
 
     def __init__(
         self,
         shop: str,
         key: SigningKey | StrPath,
         holdfast_keys: StrPath,
-        find_reference: Callable[[str], str | None],
+        reference_prefix: str,
     ) -> None:
         self._shop = check_shop_id(shop)
         self.key = key if isinstance(key, SigningKey) else SigningKey.from_file(key)
         self._holdfast_keys = HoldfastKeys(holdfast_keys)
-        self._find_reference = find_reference
+        self._reference_prefix = reference_prefix
 
     def reference(self, order_id: str) -> str:
-        if (reference := self._find_reference(order_id)) is None:
+        if (reference := derive_reference(self._reference_prefix, self._shop, order_id)) is None:
             raise ValueError(
                 "bank_reference is required, unless the client has a reference_prefix of at most 8 letters"
                 " and digits"

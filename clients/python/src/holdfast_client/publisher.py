@@ -4,7 +4,6 @@ import asyncio
 import time
 from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import partial
 from typing import Self, TypeVar, cast
 
 from holdfast_client.api import Api
@@ -18,7 +17,6 @@ from holdfast_client.links import LinkRequest
 from holdfast_client.ordered_pool import OrderedPool
 from holdfast_client.outgoing import Outgoing, Sender, check_id
 from holdfast_client.per_process import PerProcess
-from holdfast_client.references import derive_reference
 from holdfast_client.shop_file import ShopFile
 
 Result = TypeVar("Result")
@@ -67,7 +65,7 @@ class Publisher:
             BadKey: a key file is missing or malformed, or there is no broker and the key is an HMAC secret.
             ValueError: the shop's id, a URL or `cacertfile` is unusable, or both URLs are missing.
         """
-        self._sender = Sender(shop, key, holdfast_keys, partial(derive_reference, reference_prefix, shop))
+        self._sender = Sender(shop, key, holdfast_keys, reference_prefix)
         self._broker = None if broker_url is None else Broker(broker_url, timeout_seconds=timeout_seconds)
         self._api = Api(api_url, timeout_seconds=timeout_seconds) if api_url else None
         if self._broker is None:

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 
-from holdfast_client import Client, Unavailable, generate_key
+from holdfast_client import Publisher, Unavailable, generate_key
 
 TIMEOUT_SECONDS = 60
 
@@ -28,8 +28,8 @@ def connect(vhost_url, tmp_path):
     jwks = [{"kid": "k", "use": "enc", "kty": "OKP", "crv": "X25519", "x": "C" + "A" * 42}]
     (tmp_path / "keys.json").write_text(json.dumps({"keys": jwks}))
     generate_key(tmp_path / "acme.key")
-    files = {"key": tmp_path / "acme.key", "holdfast_keys": tmp_path / "keys.json", "store": tmp_path / "db"}
-    return lambda seconds: Client(vhost_url, shop="acme", timeout_seconds=seconds, **files)
+    files = {"key": tmp_path / "acme.key", "holdfast_keys": tmp_path / "keys.json"}
+    return lambda seconds: Publisher(vhost_url, shop="acme", timeout_seconds=seconds, **files)
 
 
 def test_publish_ends_if_the_broker_is_alive_but_never_confirms(test_servers, vhost_url, connect):

@@ -22,7 +22,8 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from holdfast_client import Client, Consumer, Publisher, Refused, SigningKey
+from holdfast_client import Consumer, Publisher, Refused, SigningKey
+from holdfast_client.events import parse_events
 from infra.rabbitmq.access import shop_user
 from infra.rabbitmq.topology import shop_queue
 from schemas.inbound import INBOUND, validate_data
@@ -84,8 +85,9 @@ class ShopQueue:
     def left(self):
         """Return the ids of the events that no consumer has acknowledged."""
         self.wait_for_consumers(0)
-        with Client.from_file(self.file, store=":memory:") as client:
-            return sorted(event.id for event in client.events(idle_seconds=0))
+        with self.channel() as channel:
+            bodies = iter(lambda: channel.basic_get("events.acme", auto_ack=True)[2], None)
+            return sorted(event.id for body in bodies for event in parse_events(body))
 
     @contextmanager
     def consuming(self, handle, **options):
@@ -438,37 +440,3 @@ def test_async_handler_is_retried_and_finishes_its_message_when_cancelled(queue)
     asyncio.run(main())
     assert (handler.handled, threads) == (["a", "bad"], {threading.current_thread()})
     assert queue.left() == []
-
-
-# --- the older `Client` beside a consumer ---
-
-
-def test_client_warns_once_when_its_event_queue_already_has_another_consumer(
-    queue, shop_login, caplog, recwarn
-):
-    with queue.consuming(Handler()), Client.from_file(queue.file) as client:
-        queue.wait_for_consumers(1)
-        for _ in range(2):
-            list(client.events(idle_seconds=0))
-    [warning] = [warning for warning in recwarn if warning.category is RuntimeWarning]
-    assert "events.acme has a consumer" in str(warning.message)
-    assert warning.filename == __file__
-    assert caplog.text.count("has a consumer") == 1
-
-
-def test_client_warns_when_it_stores_a_funding_event_that_nothing_reads(queue, caplog):
-    queue.put("a")
-    with Client.from_file(queue.file) as client, pytest.warns(RuntimeWarning, match="may never be shipped"):
-        client.wait("for-a")
-    assert "may never be shipped" in caplog.text
-    # This is how the upgrade page empties a store.
-    with Client.from_file(queue.file) as client:
-        assert [event.id for event in client.events(idle_seconds=0)] == ["a"]
-
-
-@pytest.mark.filterwarnings("error::RuntimeWarning")
-def test_no_unread_event_warning_if_another_client_consumes_from_the_same_event_store(queue):
-    with Client.from_file(queue.file) as loop, Client.from_file(queue.file) as web:
-        assert list(loop.events(idle_seconds=0)) == []
-        queue.put("a")
-        assert web.wait("for-a").id == "a"

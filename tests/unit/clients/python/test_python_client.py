@@ -13,7 +13,6 @@ import pytest
 import holdfast_client
 from holdfast_client import (
     BadKey,
-    Client,
     Consumer,
     Event,
     HoldfastError,
@@ -37,7 +36,7 @@ def options(tmp_path, monkeypatch):
         {"kid": use, "use": use, "kty": "OKP", "crv": "X25519", "x": "C" + "A" * 42} for use in ("sig", "enc")
     ]
     (tmp_path / "keys.json").write_text(json.dumps({"keys": jwks}))
-    return {"shop": "acme", "key": KEY, "holdfast_keys": tmp_path / "keys.json", "store": ":memory:"}
+    return {"shop": "acme", "key": KEY, "holdfast_keys": tmp_path / "keys.json"}
 
 
 def test_signature_matches_the_example_in_the_guide():
@@ -56,7 +55,7 @@ def test_error_names_the_bad_key_file(option, content, options, tmp_path):
     if content is not None:
         (tmp_path / "bad-file").write_bytes(content)
     with pytest.raises(BadKey, match="bad-file"):
-        Client("amqp://unused.invalid", **options | {option: tmp_path / "bad-file"})
+        Publisher("amqp://unused.invalid", **options | {option: tmp_path / "bad-file"})
 
 
 @pytest.mark.parametrize(
@@ -72,7 +71,7 @@ def test_error_names_the_bad_key_file(option, content, options, tmp_path):
 )
 def test_bad_event_is_refused_before_it_is_published(data, event_id, message, options):
     with (
-        Client("amqp://unused.invalid", **options) as client,
+        Publisher("amqp://unused.invalid", **options) as client,
         pytest.raises((ValueError, TypeError), match=message),
     ):
         client.publish("order.paid", data, event_id=event_id)
@@ -88,11 +87,10 @@ def test_bad_event_is_refused_before_it_is_published(data, event_id, message, op
         (b'{"shop": "acme", "broker_url": "amqp://unused.invalid"}', r"keygen .*acme\.key"),
     ],
 )
-@pytest.mark.parametrize("role", [Client, Publisher])
-def test_unusable_shop_file_raises_an_error_that_states_the_cause(role, content, message, tmp_path):
+def test_unusable_shop_file_raises_an_error_that_states_the_cause(content, message, tmp_path):
     (tmp_path / "shop.json").write_bytes(content)
     with pytest.raises(BadKey, match=message):
-        role.from_file(tmp_path / "shop.json")
+        Publisher.from_file(tmp_path / "shop.json")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -110,7 +108,9 @@ def test_every_error_survives_pickling():
     outage = Unavailable("down")
     outage.event_id = "e-1"
     rejection = Event({"id": "1", "type": "order.rejected", "data": {"reason": "over_limit"}})
-    special = {type(error): error for error in (outage, NoAnswer("e-1", 30), Rejected(rejection))}
+    special = {
+        type(error): error for error in (outage, NoAnswer("e-1", 30, "Wait again."), Rejected(rejection))
+    }
     kinds = [exported for exported in vars(holdfast_client).values() if isinstance(exported, type)]
     for error in (special.get(kind) or kind("why") for kind in kinds if issubclass(kind, HoldfastError)):
         copy = pickle.loads(pickle.dumps(error))  # noqa: S301 - our own bytes
@@ -161,7 +161,7 @@ def test_error_does_not_reveal_a_secret_passed_as_a_file_path(secret, options):
     for given in secret, Path(secret):
         for option, advice in ("key", r"SigningKey\(text\)"), ("holdfast_keys", "keys public"):
             with pytest.raises(BadKey, match=advice) as raised:
-                Client("amqp://unused.invalid", **options | {option: given})
+                Publisher("amqp://unused.invalid", **options | {option: given})
             assert _CANARY not in _printed(raised)
         with pytest.raises(BadKey, match="shop create") as raised:
             Publisher.from_file(given)
@@ -170,7 +170,6 @@ def test_error_does_not_reveal_a_secret_passed_as_a_file_path(secret, options):
 
 @pytest.mark.parametrize("password", ["{}/x", "{}#x", "1?{}", "x@{}/x", "[{}]", "{}\u2100/"])
 def test_url_with_an_unescaped_password_is_refused_without_showing_the_password(password, options):
-    del options["store"]
     address = f"shop:{password.format(_CANARY)}@unused.invalid:port/"
     for broker, api in (f"amqp://{address}", None), ("amqp://unused.invalid", f"https://{address}"):
         with pytest.raises(ValueError, match="percent-encode") as raised:
