@@ -8,7 +8,6 @@ may use only what both commits have. Both use this environment's packages.
 import compileall
 import json
 import logging
-import os
 import subprocess
 import sys
 import tempfile
@@ -79,10 +78,9 @@ def _measure_in(
     for folder in checkout.glob("[!.]*/"):
         if folder.name != "tests":
             compileall.compile_dir(folder, quiet=2)
-    path = os.pathsep.join(map(str, (checkout, checkout / "compat")))
     with subprocess.Popen(
         [sys.executable, __file__, experiment, json.dumps(size)],
-        env=clean_environment() | {"PYTHONPATH": path},
+        env=clean_environment() | {"PYTHONPATH": str(checkout)},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,

@@ -226,7 +226,7 @@ def claim(sandbox: Sandbox) -> None:
         "--order",
         order["order_id"],
     ]
-    command = ["holdfast", "claim", "add", *whose, "--amount", "3000", "--currency", "EUR", "--why", "a fake"]
+    command = ["holdfast", "clawback", "add", *whose, "--amount", "30.00 EUR", "--why", "a fake"]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)  # noqa: S603 - as `. .local/env` has it
     sandbox.expect("seller.debited")
 

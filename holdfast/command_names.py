@@ -1,15 +1,14 @@
 """
-The documented and the first released name of each renamed command.
+The names under which some commands are stored.
 
-Policies and stored proposals use the released name, so both spellings share one policy, and an `approvals`
-process of an earlier release can execute the request.
+Proposals keep the first name that a command had, such as `claim add`, so its policy has that name too.
 """
 
 from collections.abc import Mapping
 from typing import Final
 
-# Current name: released name. Only the last word differs.
-COMMAND_ALIASES: Final = {
+# By documented name.
+_STORED_NAMES: Final = {
     "clawback": "claim",
     "limit": "bound",
     "recover import": "recover adopt",
@@ -20,12 +19,12 @@ COMMAND_ALIASES: Final = {
     "suspense resolve": "suspense end",
     "withdrawal resolve": "withdrawal end",
 }
-_CURRENT_NAMES: Final = {released: current for current, released in COMMAND_ALIASES.items()}
+_CURRENT_NAMES: Final = {stored: current for current, stored in _STORED_NAMES.items()}
 
 
 def released_name(command: str) -> str:
     """Return the name that policies and proposals use: `claim add` for `clawback add`."""
-    return _translate(command, COMMAND_ALIASES)
+    return _translate(command, _STORED_NAMES)
 
 
 def current_name(command: str) -> str:

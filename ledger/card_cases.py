@@ -94,16 +94,11 @@ class Deductions(Struct, frozen=True, gc=False):
 
     refunds_minor: int
     chargebacks_minor: int
-    # The released name of `own_refunds_minor`.
-    declared_minor: int
+    # What the shop refunds on its own: declared refunds, also those without a line, and the surplus.
+    own_refunds_minor: int
     # The reversal lines, which the first two already allow for.
     refund_reversals_minor: int
     chargeback_reversals_minor: int
-
-    @property
-    def own_refunds_minor(self) -> int:
-        """What the shop refunds on its own: declared refunds, also those without a line, and the surplus."""
-        return self.declared_minor
 
 
 class ExpectedLine(Struct, frozen=True, gc=False):
@@ -129,15 +124,10 @@ class LineMatch(Struct, frozen=True, gc=False):
 class DeclaredMatch(Struct, frozen=True, gc=False):
     """How far some cases report what the shop has declared itself; minor units."""
 
-    # The released name of `matched_minor`.
-    declared_minor: Counter[str]
+    # The part of each case that is the shop's own refund, by case id.
+    matched_minor: Counter[str]
     # What is declared for each seller beyond the shares that name them.
     unreported_minor: Counter[SellerId]
-
-    @property
-    def matched_minor(self) -> Counter[str]:
-        """The part of each case that is the shop's own refund, by case id."""
-        return self.declared_minor
 
 
 def deduct_assignments(cases: Sequence[Case], assigned_minor: Mapping[str, int]) -> tuple[Case, ...]:
@@ -212,7 +202,7 @@ def match_declared(
             matched[case.case_id] += matched_minor
             unreported[seller_id] -= matched_minor
             unmatched_minor -= matched_minor
-    return DeclaredMatch(declared_minor=matched, unreported_minor=unreported)
+    return DeclaredMatch(matched_minor=matched, unreported_minor=unreported)
 
 
 def match_lines(expected: Sequence[ExpectedLine], *, refunds_minor: int, chargebacks_minor: int) -> LineMatch:

@@ -51,11 +51,6 @@ class Share(Struct, frozen=True, gc=False):
         """What the shop's refunds and resolutions have taken of this seller's split."""
         return max(0, self.split_minor - self.room_minor)
 
-    @property
-    def declared_minor(self) -> int:
-        """The released name of `refunded_minor`."""
-        return self.refunded_minor
-
     def awaited_minor(self, reversed_minor: int) -> int:
         """Return what the provider has yet to reverse of the seller's won disputes."""
         awaited_minor = 0
@@ -339,7 +334,7 @@ def find_deductions(
         # What a short payment lacks counts as refunded.
         refunds_minor=totals.deducted_minor - totals.charged_back_minor + max(0, -paid_beyond_minor),
         chargebacks_minor=totals.charged_back_minor,
-        declared_minor=own_refunds_minor,
+        own_refunds_minor=own_refunds_minor,
         refund_reversals_minor=totals.refund_reversed_minor,
         chargeback_reversals_minor=totals.reversed_minor,
     )

@@ -18,11 +18,9 @@ ROLES_PAGE = Path(__file__).parents[1] / "docs/finance/approvals.md"
 
 
 def commands(group: Any = None, path: str = "") -> Iterator[tuple[str, Any]]:  # noqa: ANN401 - typer's own
-    """Yield each visible `holdfast` command with its full name, such as `shop list`."""
+    """Yield each `holdfast` command with its full name, such as `shop list`."""
     found: Any = group or typer.main.get_command(cli.build_app())
     for name, command in found.commands.items():
-        if command.hidden:
-            continue
         words = f"{path} {name}".strip()
         if hasattr(command, "commands"):
             yield from commands(command, words)

@@ -17,11 +17,9 @@ from typing import Annotated, Any, Final
 import typer
 
 from accounting.errors import BAD_USAGE, FAILED, CommandFailed, one_line
-from holdfast.cli.aliases import add_aliases
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
 from holdfast.cli.redaction import redact
-from holdfast.command_names import current_name
 
 # What a shell reports for a process that was interrupted: 128 + SIGINT.
 _INTERRUPTED = 130
@@ -148,7 +146,6 @@ def build_app(*words: str) -> typer.Typer:
     elif words != (_VERSION,):
         for word in words or _SECTION_OF:
             _add(app, word)
-    add_aliases(app)
     use_shared_classes(app)
     return app
 
@@ -255,7 +252,7 @@ def _app_for(arguments: Sequence[str] | None) -> typer.Typer:
         return build_app(command)
     if words == (_HELP,):
         return build_app(_HELP)
-    first = current_name(words[0]) if words else ""
+    first = words[0] if words else ""
     return build_app(first) if first in {*_SECTION_OF, _VERSION} else build_app()
 
 

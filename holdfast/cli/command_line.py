@@ -10,8 +10,6 @@ import typer
 from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from accounting.amounts import BareDecimal
-from holdfast.cli.aliases import OPTION_ALIASES
-from holdfast.command_names import current_name
 from schemas.currencies import CURRENCY_DIGITS
 
 # A command that takes one of these as an argument also accepts it as an option.
@@ -85,7 +83,7 @@ class HoldfastCommand(TyperCommand):
         shown.get_usage = lambda _ctx: usage
         shown.get_params = lambda _ctx: []
         TyperCommand.format_help(shown, ctx, formatter)
-        line = f"holdfast {current_name(ctx.command_path.partition(' ')[2])} {self.example}".rstrip()
+        line = f"holdfast {ctx.command_path.partition(' ')[2]} {self.example}".rstrip()
         is_complete = self.example or not any(parameter.required for parameter in self.params)
         print_panels(parameters, ctx, example=line if is_complete else "")
 
@@ -112,11 +110,9 @@ def _is_choice(parameter: Any) -> TypeGuard[TyperOption]:  # noqa: ANN401 - as a
 
 
 def _for_help(command: Any, ctx: Any) -> Any:  # noqa: ANN401 - as above
-    """Return a copy of a command to print help from: no option aliases, and no `<bool>` after flags."""
+    """Return a copy of a command to print help from, without `<bool>` after flags."""
     parameters = [copy(parameter) for parameter in command.get_params(ctx)]
     for parameter in parameters:
-        parameter.opts = [name for name in parameter.opts if name not in OPTION_ALIASES]
-        parameter.secondary_opts = [name for name in parameter.secondary_opts if name not in OPTION_ALIASES]
         if getattr(parameter, "is_flag", False):
             parameter.display_type_rich = lambda **_: None
     shown = copy(command)

@@ -23,13 +23,13 @@ def test_worker_starts_from_the_git_url(programs, tmp_path):
     assert "HOLDFAST_BROKER_URL: is not set" in printed
 
 
-def test_released_entry_points_start_from_the_wheel(programs, tmp_path):
+def test_documented_entry_points_start_from_the_wheel(programs, tmp_path):
     holdfast = programs["wheel"] / "holdfast"
     python = programs["wheel"] / "python"
-    assert "HOLDFAST_BROKER_URL" in run(python, "-m", "ops.approvals.worker", cwd=tmp_path, exit_code=2)
+    assert "HOLDFAST_BROKER_URL" in run(python, "-m", "holdfast.approvals.worker", cwd=tmp_path, exit_code=2)
     keys = {
         run(python, "-m", module, "keygen", "bank.key", cwd=tmp_path)
-        for module in ("banks.iso20022", "infra.local.bank")
+        for module in ("banks.iso20022", "banks.simulated")
     }
     assert len(keys) == 1
     assert "pip install mock-bank" in run(holdfast, "demo", "--bank-files", cwd=tmp_path, exit_code=1)

@@ -96,8 +96,10 @@ def test_ledger_from_a_dump_is_detected_and_correct_after_rollup_rebuild(
         with engine.connect() as connection:
             (balance,) = read_seller_balances(connection, shop)
         assert balance.available == 10_005, "what is booked here counts as sealed, and is missing from sums"
-        assert cli.main(["recover", "reseal", "--why", "loaded from a dump", "--operator", "ada"]) == 0
-        assert cli.main(["recover", "reseal", "--why", "again", "--operator", "ada"]) == 0
+        assert (
+            cli.main(["recover", "rebuild-rollup", "--why", "loaded from a dump", "--operator", "ada"]) == 0
+        )
+        assert cli.main(["recover", "rebuild-rollup", "--why", "again", "--operator", "ada"]) == 0
         assert parts_that_ask_for_a_rebuild(engine) == set()
         trade(harness, shop)
         harness.close()
@@ -147,7 +149,7 @@ def test_rollup_rebuild_leaves_no_posting_out_of_the_hash_chain(
     with database_engine(logins["owner"]) as owner, owner.begin() as connection:
         grant_roles(connection)
         connection.execute(text("UPDATE outbox SET published_at = clock_timestamp()"))
-    reseal = ("recover", "reseal", "--why", "moved", "--operator", "ada")
+    reseal = ("recover", "rebuild-rollup", "--why", "moved", "--operator", "ada")
     for login, exit_code in (("operator", 1), ("relay", 1), ("payout", 1), ("owner", 0)):
         monkeypatch.setenv("HOLDFAST_DATABASE_URL", logins[login])
         assert cli.main(reseal) == exit_code, login

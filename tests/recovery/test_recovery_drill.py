@@ -90,7 +90,7 @@ def start_again(system: System, shop: Shop) -> None:
 
 
 def import_payout(system: System, shop: Shop, withdrawal: str) -> None:
-    adopt = ("recover", "adopt", "payout", "--shop", shop.id, "--withdrawal", withdrawal)
+    adopt = ("recover", "import", "payout", "--shop", shop.id, "--withdrawal", withdrawal)
     adopt += ("--seller", ADA, "--destination", "d-1", "--why", "the shop has lost it")
     system.holdfast_of_the_owner((*adopt, "--dry-run"), adopt, adopt)
     settled(shop, withdrawal)

@@ -17,11 +17,9 @@ pytestmark = pytest.mark.system
 
 CHECKOUT = Path(__file__).parents[2]
 PACKAGES = {"accounting", "banks", "holdfast", "infra", "ledger", "schemas", "workers"}
-# The modules and packages directly inside PyPI's banks 2.5.1 and ops 3.9.0.
+# The modules and packages directly inside PyPI's banks 2.5.1.
 OF_OTHERS = {
     "banks": "__about__ cache config env errors extensions filters prompt registries types utils",
-    "ops": "_main _private charm framework hookcmds jujucontext jujuversion lib log main model pebble py"
-    " storage testing version",
 }
 
 
@@ -50,17 +48,7 @@ def test_wheel_has_every_file_of_its_packages(files):
     tracked = {name for name in listed.stdout.splitlines() if (CHECKOUT / name).exists()}
     assert "holdfast/sandbox/unpack.sh" in tracked
     assert tracked - files == set()
-
-
-def test_wheel_has_the_compatibility_modules_of_earlier_releases(files):
-    assert files >= {
-        "ops/approvals/worker.py",
-        "ops/cli.py",
-        "ops/demo.py",
-        "infra/local/__main__.py",
-        "infra/local/bank.py",
-    }
-    assert {name.split("/")[0] for name in files} == PACKAGES | {"ops"}
+    assert {name.split("/")[0] for name in files} == PACKAGES
 
 
 def test_wheel_overwrites_no_file_of_other_distributions(files):

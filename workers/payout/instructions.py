@@ -52,16 +52,6 @@ class TransferAnswer:
     # True if this answers a submission rather than a status query.
     posted: bool = field(default=False, compare=False)
 
-    @property
-    def word(self) -> BankStatus:
-        """An alias of `status`, for programs that use `HttpBank`."""
-        return self.status
-
-    @property
-    def said(self) -> str | None:
-        """An alias of `detail`."""
-        return self.detail
-
 
 @dataclass(frozen=True, slots=True)
 class ReturnedTransfer:
@@ -83,8 +73,3 @@ class ListedTransfer:
     status: BankStatus
     amount_minor: int
     currency: str
-
-    @property
-    def word(self) -> BankStatus:
-        """An alias of `status`, for programs that use `HttpBank`."""
-        return self.status

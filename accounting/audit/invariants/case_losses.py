@@ -70,7 +70,7 @@ def _reduced_lines_sql(rooms: str, lines: Mapping[str, str], loss: str) -> str:
                   WHERE stands AND is_refund GROUP BY 1) AS of_seller
             JOIN ({rooms}) AS rooms USING (seller_id)
         ) AS refunded
-        CROSS JOIN least(refunded.minor, greatest(undeclared, {refunds} - ({lines["declared_minor"]})),
+        CROSS JOIN least(refunded.minor, greatest(undeclared, {refunds} - ({lines["own_refunds_minor"]})),
                          greatest({refunds} - standing.unnamed, 0)) AS needed
         CROSS JOIN greatest(least({chargebacks}, {loss},
                                   greatest({loss} - needed, standing.disputed)), 0) AS of_chargebacks
@@ -113,7 +113,7 @@ def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str
             CROSS JOIN LATERAL (SELECT {standing_rank_sql(kind="kind", outcome="outcome")} AS rank) AS ranked
         ), reduced AS ({_reduced_lines_sql(rooms, deductions, loss)}), undeclared AS (
             SELECT *, amount_minor * CAST(stands AS int) + {_in_turn(awaited, _REVERSED)}
-                      - {_in_turn(deductions["declared_minor"], _UNNAMED)} AS wanted
+                      - {_in_turn(deductions["own_refunds_minor"], _UNNAMED)} AS wanted
             FROM cases
         ), of_own_kind AS (
             SELECT *, {_in_turn(f"CASE WHEN is_refund THEN {refunds} ELSE {chargebacks} END", "wanted")}

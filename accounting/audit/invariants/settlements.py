@@ -158,7 +158,7 @@ _THROUGH_CASES: Final = borne_through_cases_sql(
     {
         "refunds_minor": "(lines.deducted - lines.charged_back + greatest(p.amount_minor - lines.paid, 0))",
         "chargebacks_minor": "lines.charged_back",
-        "declared_minor": "asked.declared + asked.reimbursed + greatest(lines.paid - p.amount_minor, 0)",
+        "own_refunds_minor": "asked.declared + asked.reimbursed + greatest(lines.paid - p.amount_minor, 0)",
         "refund_reversals_minor": "lines.refund_reversed",
         "chargeback_reversals_minor": "lines.reversed",
     },

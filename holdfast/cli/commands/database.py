@@ -27,7 +27,6 @@ FinalizeOption = Annotated[
     bool,
     typer.Option(
         "--finalize",
-        "--contract",
         help=(
             "Finish an upgrade: drop what only older releases use, and identify operators by"
             " their database logins. Refused while a process of an older release is connected."

@@ -44,7 +44,7 @@ SinceOption = Annotated[
     ),
 ]
 WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Show progress until the replay ends.")]
-GiveUpOption = Annotated[bool, typer.Option("--cancel", "--give-up", help="Cancel the running replay.")]
+GiveUpOption = Annotated[bool, typer.Option("--cancel", help="Cancel the running replay.")]
 
 
 @example("--since 2026-12-01T00:00:00Z --why 'ticket 4711'")

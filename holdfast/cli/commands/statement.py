@@ -48,7 +48,6 @@ def show_statement(
         bool,
         typer.Option(
             "--operating",
-            "--house",
             help="Show your company's costs, income and funds instead of a shop's accounts.",
         ),
     ] = False,

@@ -55,7 +55,6 @@ BankEntryOption = Annotated[
     tuple[str, str] | None,
     typer.Option(
         "--bank-entry",
-        "--bank-line",
         metavar="BANK ENTRY",
         help="A bank's id and one of its statement entries.",
     ),

@@ -18,7 +18,6 @@ COPY banks banks
 COPY workers workers
 COPY accounting accounting
 COPY holdfast holdfast
-COPY compat compat
 RUN /opt/holdfast/venv/bin/pip install --no-build-isolation --no-deps . \
     && /opt/holdfast/venv/bin/pip uninstall --yes --quiet hatchling setuptools pip \
     && python -m compileall -q /opt/holdfast/venv/lib

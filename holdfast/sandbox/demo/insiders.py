@@ -46,7 +46,7 @@ def _try_as_worker(
 
 
 def _try_as_operator(installation: Installation) -> Expectation:
-    raising = ("bound", "set", "claims", "--currency", "EUR", "--amount", "9000000", "--why", "greed")
+    raising = ("limit", "set", "clawbacks", "--currency", "EUR", "--amount", "9000000", "--why", "greed")
     proposal = str(json.loads(installation.run_command(*raising, "--json"))["proposal"])
     attempt = "an operator cannot raise a limit and approve the change alone"
     reason = "it takes another operator"

@@ -39,7 +39,7 @@ OF_EACH = f"""
     FROM jsonb_to_recordset(CAST(:given AS jsonb)) AS given(
         place int, cases jsonb, rooms jsonb, declared jsonb,
         loss_minor bigint, refunds_minor bigint, chargebacks_minor bigint,
-        declared_minor bigint, refund_reversals_minor bigint, chargeback_reversals_minor bigint)
+        own_refunds_minor bigint, refund_reversals_minor bigint, chargeback_reversals_minor bigint)
     ORDER BY place
 """
 CASE = case_sql(

@@ -111,7 +111,7 @@ def test_old_versions_sql_has_the_same_effects_on_the_new_schema(
     release: Path, url: str, engine: Engine
 ) -> None:
     """
-    Old versions are supported only until `migrate --contract`. The test therefore upgrades the old
+    Old versions are supported only until `migrate --finalize`. The test therefore upgrades the old
     version's database, because a new database would get the contract migrations too.
     """
     migrate(url)

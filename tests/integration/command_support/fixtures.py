@@ -121,7 +121,7 @@ def staff(
         added = owner("operator", "add", person.name, "--login", person.login, *ROLES)
         assert added.exit_code == 0, added.err
     if database_url not in finalized:
-        contracted = owner("migrate", "--contract")
+        contracted = owner("migrate", "--finalize")
         assert contracted.exit_code == 0, contracted.err
         finalized.add(database_url)
     yield Staff(owner, ada, ben, team)

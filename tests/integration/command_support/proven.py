@@ -137,7 +137,7 @@ class Staff:
 
 def claim(shop: str, seller: str, amount: int, name: str) -> tuple[str, ...]:
     named = ("--shop", shop, "--seller", seller, "--amount", str(amount), "--currency", "CNY", "--id", name)
-    return ("claim", "add", *named, "--why", "fraud")
+    return ("clawback", "add", *named, "--why", "fraud")
 
 
 def wait_for_proposal_state(url: str, proposal: int) -> str:

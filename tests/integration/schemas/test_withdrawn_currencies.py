@@ -39,7 +39,7 @@ def test_existing_money_in_a_retired_currency_can_be_refunded_and_paid_out(cli, 
     harness.pass_protection(shop, order["order_id"])
     harness.fire_timers()
     assert "130.00" in cli("balances", "--shop", shop, "--seller", seller).out
-    claim = ("claim", "add", "--shop", shop, "--seller", seller, "--why", "fraud")
+    claim = ("clawback", "add", "--shop", shop, "--seller", seller, "--why", "fraud")
     assert cli(*claim, "--amount", "30.00 BGN").out.startswith("clawed back 30.00 BGN")
     harness.seller_withdraws(platform.withdraws(seller, 10_000, currency="BGN"))
     assert [(transfer.amount_minor, transfer.currency) for transfer in bank.submitted] == [

@@ -78,7 +78,7 @@ def test_more_than_100_command_lines_are_extracted_from_the_docs() -> None:
     [
         "holdfast sellers show acme s-1",
         "holdfast seller show acme s-1 --jsno",
-        "holdfast claim add --shop acme --amount ten",
+        "holdfast clawback add --shop acme --amount ten",
         "holdfast events replay --shop acme --since yesterday",
         "holdfast withdrawal approve|refuse acme w-1 --why …",
         "holdfast shop key revoke acme not-an-id --why …",

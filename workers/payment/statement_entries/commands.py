@@ -392,14 +392,11 @@ class ResolveDebit(_EntryCommand):
         fields.ExternalId | None,
         Option(
             "--reverses",
-            "--takes-back",
             metavar="ENTRY",
             help="The statement entry of the incoming transfer that it reverses.",
         ),
     ] = None
-    nothing: Annotated[bool, Option("--no-reversal", "--nothing", help="The debit is not a reversal.")] = (
-        False
-    )
+    nothing: Annotated[bool, Option("--no-reversal", help="The debit is not a reversal.")] = False
 
     def check(self) -> None:
         if (self.takes_back is not None) == self.nothing:

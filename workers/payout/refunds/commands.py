@@ -214,7 +214,6 @@ class ResolveRefund(ResolveInstruction):
         fields.ExternalId | None,
         Option(
             "--entry",
-            "--line",
             metavar="ENTRY",
             help="For an order paid in several transfers: the statement entry of the one being refunded.",
         ),

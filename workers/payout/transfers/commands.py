@@ -56,7 +56,6 @@ class ResolveInstruction(Command):
         bool | None,
         Option(
             "--paid/--not-paid",
-            "--made/--not-made",
             help="Whether the bank executed the transfer, according to the evidence.",
             show_default=False,
         ),

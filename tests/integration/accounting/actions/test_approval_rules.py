@@ -69,25 +69,19 @@ def test_in_production_one_operator_can_lower_but_not_raise_risk_limits(back_off
     assert new_shop.exit_code or new_shop.json["state"] == "proposed"
 
 
-def test_both_spellings_of_a_command_share_one_policy_and_one_proposal(back_office, harness):
+def test_renamed_commands_are_proposed_under_their_stored_names(back_office, harness):
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
-    _, *arguments = claim(shop, seller, 200_000, "c-1")
-    new, old = (back_office.ada(spelling, *arguments, "--json").json for spelling in ("clawback", "claim"))
-    assert new == old
-    number = str(new["proposal"])
+    number = str(back_office.ada(*claim(shop, seller, 200_000, "c-1"), "--json").json["proposal"])
     assert back_office.ben("proposal", "show", number, "--json").json["command"] == "claim add"
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 0
     assert back_office.ben("proposal", "approve", number).exit_code == 0
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 1
 
-    for spelling, kind, amount in (("limit", "clawbacks", 900_000), ("bound", "claims", 950_000)):
-        raised = back_office.ada(
-            spelling, "set", kind, "--amount", str(amount), "--currency", "CNY", "--json"
-        ).json
-        assert raised["state"] == "proposed"
-        done = back_office.ben("proposal", "approve", str(raised["proposal"]), "--json").json
-        assert (done["kind"], done["amount"]) == ("claims", amount)
+    raised = back_office.ada("limit", "set", "clawbacks", "--amount", "9000.00 CNY", "--json").json
+    assert raised["state"] == "proposed"
+    done = back_office.ben("proposal", "approve", str(raised["proposal"]), "--json").json
+    assert (done["kind"], done["amount"]) == ("claims", 900_000)
 
 
 def test_approving_a_proposed_rejection_rejects_the_payout(back_office, harness):

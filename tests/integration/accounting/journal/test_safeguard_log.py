@@ -106,7 +106,7 @@ def test_audit_reports_a_database_owners_change_until_two_operators_accept_it(da
             owner("operator", "add", person.name, "--login", person.login, "--role", "admin").exit_code == 0
         )
     assert owner("operator", "remove", owner.login).exit_code == 0
-    assert owner("migrate", "--contract").exit_code == 0
+    assert owner("migrate", "--finalize").exit_code == 0
     # Neither is done by a login that is an operator's at the time of its action.
     assert eve("operator", "remove", "eve").exit_code == 0
     assert owner("audit", "--full").exit_code == 0

@@ -89,7 +89,7 @@ def test_one_operator_is_enough_up_to_a_daily_limit_per_seller(
     monkeypatch.setenv("HOLDFAST_CLAIM_SECOND_NAME_ABOVE_MINOR", "999999999")
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
-    bound = ("bound", "set", "claims", "--currency", "CNY")
+    bound = ("limit", "set", "claims", "--currency", "CNY")
     lowered = back_office.ada(*bound, "--amount", "1000", "--per-day", "1500", "--why", "x", "--json")
     assert (lowered.exit_code, lowered.err) == (0, "")
     assert back_office.ada(*bound, "--amount", "2000", "--why", "x", "--json").json["state"] == "proposed"

@@ -90,7 +90,7 @@ def _declare(owner, _harness):
 
 def _reseal(owner, harness):
     harness.execute("SET LOCAL session_replication_role = replica; UPDATE postings SET xact = '9000000000'")
-    assert owner("recover", "reseal", "--why", "loaded from a dump", "--json").json["postings"] > 0
+    assert owner("recover", "rebuild-rollup", "--why", "loaded from a dump", "--json").json["postings"] > 0
 
 
 _USES = {

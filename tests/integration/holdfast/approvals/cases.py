@@ -679,7 +679,7 @@ def two_credits(world):
 
 @case("suspense debit")
 def a_debit_without_a_credit(world):
-    return "sim", world.debit(), "--nothing"
+    return "sim", world.debit(), "--no-reversal"
 
 
 @case("suspense end")

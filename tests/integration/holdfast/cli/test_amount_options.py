@@ -10,7 +10,19 @@ pytestmark = pytest.mark.typed_names
 
 
 def claim(shop, seller, *more):
-    return ("claim", "add", "--shop", shop, "--seller", seller, "--id", fresh("c"), "--why", "fraud", *more)
+    return (
+        "clawback",
+        "add",
+        "--shop",
+        shop,
+        "--seller",
+        seller,
+        "--id",
+        fresh("c"),
+        "--why",
+        "fraud",
+        *more,
+    )
 
 
 def test_clawback_takes_its_currency_from_the_amount_and_refuses_a_conflict(cli, harness):

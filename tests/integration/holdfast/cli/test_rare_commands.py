@@ -59,7 +59,7 @@ def test_operators_can_resolve_a_shop_payout_without_a_bank_status_as_failed(cli
     assert cli("shop", "payout", "approve", shop, "p", "--by", "bob", *why).exit_code == 0
     harness.relay()
     harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
-    ran = cli("shop", "payout", "end", shop, "p", "--not-made", "--evidence", "a letter", *WITH_APPROVER)
+    ran = cli("shop", "payout", "resolve", shop, "p", "--not-paid", "--evidence", "a letter", *WITH_APPROVER)
     assert ran.exit_code == 0, ran.err
     assert harness.value("SELECT state FROM transfers") == "failed"
 
@@ -67,7 +67,7 @@ def test_operators_can_resolve_a_shop_payout_without_a_bank_status_as_failed(cli
 def test_replay_can_be_requested_and_abandoned(cli, harness):
     replay = ("recover", "replay", "--why", "a test")
     assert cli(*replay, "--since", "2026-01-01T00:00:00Z", "--no-wait").exit_code == 0
-    assert cli(*replay, "--give-up").exit_code == 0
+    assert cli(*replay, "--cancel").exit_code == 0
     assert harness.value("SELECT state FROM replays") == "finished"
 
 
@@ -77,6 +77,6 @@ def test_recover_reseal_replaces_another_servers_transaction_ids_in_the_safeguar
         SET LOCAL session_replication_role = replica;
         UPDATE postings SET xact = '9000000000'; UPDATE safeguard_changes SET xact = '9000000000'
     """)
-    ran = cli("recover", "reseal", "--why", "loaded from a dump")
+    ran = cli("recover", "rebuild-rollup", "--why", "loaded from a dump")
     assert ran.exit_code == 0, ran.err
     assert harness.value("SELECT count(*) FROM safeguard_changes WHERE xact = '9000000000'") == 0

@@ -184,7 +184,7 @@ def test_trace_finds_an_order_by_bank_entry_and_withdrawal_by_transfer(
     harness.send_bank_events(bank_credited(line))
     closed = statement_data(emitted["account"], day, 0, 10_000) | {"statement_id": emitted["statement_id"]}
     harness.send_bank_events(statement_closed(closed))
-    credit = ("trace", "--bank-line", "sim", str(line["statement_line"]))
+    credit = ("trace", "--bank-entry", "sim", str(line["statement_line"]))
     found = cli(*credit, "--json").json
     assert found["about"] == [{"shop": platform.shop, "order": order["order_id"]}]
     assert [statement["statement_id"] for statement in found["statements"]] == [emitted["statement_id"]]
@@ -208,7 +208,7 @@ def test_trace_finds_an_order_by_bank_entry_and_withdrawal_by_transfer(
         id=paid,
     )
     about = {"shop": platform.shop, "withdrawal": withdrawal.data.withdrawal_id}
-    for asked in (("--transfer", paid), ("--bank-line", "sim", str(debit["statement_line"]))):
+    for asked in (("--transfer", paid), ("--bank-entry", "sim", str(debit["statement_line"]))):
         found = cli("trace", *asked, "--json").json
         assert (found["about"], found["instruction"]["state"]) == ([about], "settled")
         assert [row["line"] for row in found["lines"]] == [debit["statement_line"]]

@@ -52,7 +52,7 @@ def _read_as_a_whole(plans: list[str]) -> list[str]:
         ("statement", "--shop", "{shop}", "--from", "2100-01-01T00:00:00Z", "--to", "2100-01-02T00:00:00Z"),
         ("refund", "list"),
         ("shop", "exposure", "{shop}"),
-        ("shop", "rest", "{shop}"),
+        ("shop", "remaining", "{shop}"),
         ("withdrawal", "list"),
         ("dispute", "list"),
         ("suspense", "list", "--shop", "{shop}"),

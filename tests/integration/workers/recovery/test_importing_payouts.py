@@ -53,7 +53,7 @@ class LostPayout:
         withdrawal_options = ("--shop", self.platform.shop, "--withdrawal", self.withdrawal)
         return (
             "recover",
-            "adopt",
+            "import",
             "payout",
             *withdrawal_options,
             "--seller",

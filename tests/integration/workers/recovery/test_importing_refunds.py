@@ -28,7 +28,7 @@ def a_lost_refund(
     id_ = key_id("refund", shop, "refund", refund).hex
     bank.statuses[id_] = BankStatus.SETTLED
     bank.amounts[id_] = (4_000, "CNY")
-    named = ["recover", "adopt", "refund", "--shop", shop, "--refund", refund, "--order", order["order_id"]]
+    named = ["recover", "import", "refund", "--shop", shop, "--refund", refund, "--order", order["order_id"]]
     return shop, refund, [*named, *WHY]
 
 
@@ -94,7 +94,7 @@ def test_refund_is_imported_only_if_its_parts_match_bank_amount_and_holds(
 @pytest.mark.parametrize("parts", [["s-1"], ["s-1=0"], ["s-1=-1"], ["=1"], ["s-1=1", "s-1=2"], ["s-1=1.5"]])
 @pytest.mark.usefixtures("bank")
 def test_malformed_or_repeated_refund_part_is_a_usage_error(cli: Holdfast, parts: list[str]) -> None:
-    named = ("recover", "adopt", "refund", "--shop", "s", "--refund", "r", "--order", "o", *WHY)
+    named = ("recover", "import", "refund", "--shop", "s", "--refund", "r", "--order", "o", *WHY)
     ran = cli(*named, *[argument for part in parts for argument in ("--part", part)])
     assert ran.exit_code == 2
     assert "--part" in ran.err.splitlines()[-1]

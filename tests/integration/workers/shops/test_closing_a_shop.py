@@ -52,7 +52,7 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     harness.relay()
 
     pay = (shop, gone, "--destination", "d-1")
-    assert "nothing" not in cli("shop", "rest", shop).out
+    assert "nothing" not in cli("shop", "remaining", shop).out
     monkeypatch.setenv("HOLDFAST_CLOSING_NOTICE_SECONDS", "0")
     assert "no destination" in cli("seller", "payout", "propose", *pay[:3], "d-none").err
     [proposed] = cli("seller", "payout", "propose", *pay, "--json").json
@@ -63,7 +63,7 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     traced = cli("trace", "--shop", shop, "--withdrawal", paid["withdrawal"], "--json").json
     assert traced["state"] in {"submitted", "settled"}
     assert {"seller.payout_proposed", "withdrawal.accepted"} <= {event.type for event in harness.emitted}
-    rest = {(row["seller"], row["what"]) for row in cli("shop", "rest", shop, "--json").json["rest"]}
+    rest = {(row["seller"], row["what"]) for row in cli("shop", "remaining", shop, "--json").json["rest"]}
     assert (gone, "available") not in rest
 
 

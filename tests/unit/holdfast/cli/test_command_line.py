@@ -308,8 +308,8 @@ def test_shop_and_seller_are_accepted_as_positional_arguments_or_options(
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        (("claim", "add", "--amount", "10.50", "--currency", "EUR"), "10.50 EUR is 1050"),
-        (("claim", "add", "--currency", "KWD", "--amount", "10,5"), "10.5 KWD is 10500"),
+        (("clawback", "add", "--amount", "10.50", "--currency", "EUR"), "10.50 EUR is 1050"),
+        (("clawback", "add", "--currency", "KWD", "--amount", "10,5"), "10.5 KWD is 10500"),
         (("seller", "limits", "acme", "--per-day", "10.50", "--currency", "JPY"), "JPY has 0 digits"),
     ],
 )

@@ -14,7 +14,6 @@ from structlog.testing import capture_logs
 from workers.payout.bank import BankUnavailable, HttpBank
 from workers.payout.instructions import (
     BankStatus,
-    ListedTransfer,
     ReturnedTransfer,
     TransferAnswer,
     TransferInstruction,
@@ -189,17 +188,6 @@ def test_amounts_in_the_banks_response_are_read() -> None:
         assert HttpBank(url, timeout_s=5).find("e/1") == TransferAnswer(
             status=BankStatus.RETURNED, reason="AC04", amount_minor=1031, currency="USD", returned_minor=1000
         )
-
-
-def test_bank_response_still_exposes_the_field_names_of_earlier_versions():
-    answer = TransferAnswer(BankStatus.UNKNOWN, detail="HTTP 502")
-    assert (answer.word, answer.said) == (BankStatus.UNKNOWN, "HTTP 502")
-    assert (
-        ListedTransfer(
-            position=1, end_to_end_id="e/1", status=BankStatus.SETTLED, amount_minor=1031, currency="USD"
-        ).word
-        is BankStatus.SETTLED
-    )
 
 
 def test_never_seen_status_requires_a_query_response_naming_that_transfer() -> None:

@@ -27,7 +27,7 @@ def claw_back(
     holdfast: Holdfast, shop: str, seller: str, amount: int, *more: str, currency: str = "CNY"
 ) -> Ran:
     named = ("--shop", shop, "--seller", seller, "--amount", str(amount), "--currency", currency)
-    return holdfast("claim", "add", *named, *WHY, *more)
+    return holdfast("clawback", "add", *named, *WHY, *more)
 
 
 def balances(holdfast: Holdfast, shop: str, seller: str) -> dict[str, int]:
@@ -157,16 +157,16 @@ def test_large_clawback_needs_two_different_operators(cli: Holdfast, harness: Ha
 def test_clawback_is_listed_and_undone_by_two_operators(cli: Holdfast, harness: Harness) -> None:
     shop, seller = a_seller_with(harness, 1_000)
     claw_back(cli, shop, seller, 4_000, "--id", "c-1")
-    undo = ("claim", "undo", "--shop", shop, "c-1", *WHY)
+    undo = ("clawback", "undo", "--shop", shop, "c-1", *WHY)
     assert cli(*undo).exit_code == 2
     assert balances(cli, shop, seller) == {"available": 0, "owed": 3_000}
-    assert [clawback["id"] for clawback in cli("claim", "list", "--shop", shop, "--json").json] == ["c-1"]
+    assert [clawback["id"] for clawback in cli("clawback", "list", "--shop", shop, "--json").json] == ["c-1"]
     assert cli(*undo, "--second-operator", "grace").exit_code == 0
     assert balances(cli, shop, seller) == {"available": 1_000, "owed": 0}
     assert cli(*undo, "--second-operator", "grace", "--json").json["again"] is True
     assert balances(cli, shop, seller) == {"available": 1_000, "owed": 0}
-    assert cli("claim", "list", "--shop", shop, "--json").json == []
-    [undone] = cli("claim", "list", "--shop", shop, "--seller", seller, "--all", "--json").json
+    assert cli("clawback", "list", "--shop", shop, "--json").json == []
+    [undone] = cli("clawback", "list", "--shop", shop, "--seller", seller, "--all", "--json").json
     assert undone["returned_at"] is not None
     assert claw_back(cli, shop, seller, 4_000, "--id", "c-1").exit_code == 1, "it was undone"
 
@@ -176,7 +176,7 @@ def test_clawback_can_be_undone_by_its_id(cli: Holdfast, harness: Harness) -> No
     seller = harness.a_seller(harness.platform(shop))
     order = harness.released_order(shop, splits={seller: 5_000})
     made = claw_back(cli, shop, seller, 1_000, "--order", order["order_id"], "--json").json
-    undo = ("claim", "undo", "--shop", shop, *WHY, "--second-operator", "grace")
+    undo = ("clawback", "undo", "--shop", shop, *WHY, "--second-operator", "grace")
     assert cli(*undo, "no-such-claim").exit_code == 1
     assert cli(*undo, made["claim_id"]).exit_code == 0
     assert balances(cli, shop, seller)["available"] == 5_000
@@ -210,8 +210,8 @@ def test_chargeback_and_manual_clawback_of_one_order_take_the_money_once(
     assert claw_back(cli, shop, seller, 10_000, "--order", order["order_id"]).exit_code == 0
     harness.send_bank_events(bank_debited(debit_data(order)))
     assert balances(cli, shop, seller)["available"] == 50_000
-    undo = ("claim", "undo", "--shop", shop, *WHY, "--second-operator", "grace")
-    [made] = cli("claim", "list", "--shop", shop, "--json").json
+    undo = ("clawback", "undo", "--shop", shop, *WHY, "--second-operator", "grace")
+    [made] = cli("clawback", "list", "--shop", shop, "--json").json
     refused = cli(*undo, made["claim_id"])
     assert refused.exit_code == 1
     assert "was charged back" in refused.err
@@ -238,7 +238,7 @@ def test_clawback_booked_by_an_older_version_can_still_be_undone(cli: Holdfast, 
             text("UPDATE claims SET name = NULL, owed_minor = NULL WHERE claim_id = :id"),
             {"id": made["claim_id"]},
         )
-    undo = ("claim", "undo", "--shop", shop, *WHY, "--second-operator", "grace", made["claim_id"])
+    undo = ("clawback", "undo", "--shop", shop, *WHY, "--second-operator", "grace", made["claim_id"])
     assert cli(*undo).exit_code == 0
     assert balances(cli, shop, seller)["available"] == 10_000
 

@@ -431,7 +431,7 @@ def test_full_recall_can_be_booked_after_the_credits_surplus_was_returned(
     for amount in (11_001, 11_000):
         debit = debit_data(order, amount=amount, statement_line=fresh("debit"), takes_back=line)
         assert shop.harness.send_bank_events(bank_debited(debit)) == []
-        named = (debit["statement_line"], "--takes-back", line)
+        named = (debit["statement_line"], "--reverses", line)
         ran.append(cli("suspense", "debit", "sim", *named, *BY_TWO, "--json"))
     assert ran[0].exit_code == 1
     assert "the credit was 110.00 CNY" in ran[0].err
@@ -463,7 +463,7 @@ def test_surplus_return_settling_after_an_unmatch_leaves_the_remainder_in_suspen
     shop.harness.relay()
     shop.harness.delayed.clear()
     shop.harness.execute("UPDATE credit_returns SET sent_at = sent_at - interval '1 minute'")
-    ended = cli("suspense", "end", "sim", line, "--not-made", "--evidence", "letter 4711", *BY_TWO[2:])
+    ended = cli("suspense", "resolve", "sim", line, "--not-paid", "--evidence", "letter 4711", *BY_TWO[2:])
     assert ended.exit_code == 0, ended.err
     assert cli("suspense", "undo", "sim", line, *BY_TWO).exit_code == 0
     assert in_suspense(shop, line) == [11_000]

@@ -42,9 +42,9 @@ def test_two_operators_assign_a_debit_to_its_credit(cli: Holdfast, harness: Harn
         harness.fire_timers()
         assert balance(harness.engine, shop, "s-1").get("available", 0) == (0 if named else 6_000)
         decide = ("suspense", "debit", "sim", debit["statement_line"])
-        how = ("--takes-back", line) if named else ("--nothing",)
+        how = ("--reverses", line) if named else ("--no-reversal",)
         assert cli(*decide, *how, "--why", "x", "--operator", "ada").exit_code == 2
-        assert cli(*decide, "--takes-back", "no-such-line", *BY_TWO).exit_code == 1
+        assert cli(*decide, "--reverses", "no-such-line", *BY_TWO).exit_code == 1
         assert cli(*decide, *how, *BY_TWO, "--json").json["again"] is False
         assert cli(*decide, *how, *BY_TWO, "--json").json["again"] is True
         harness.relay()
@@ -82,7 +82,7 @@ def test_operator_books_operating_account_entries_and_sees_its_cash(cli: Holdfas
     before = cli("bank", "account", "list", "--as-of", "2020-01-01T00:00:00Z", "--json").json
     assert {row["cash"] for row in before} <= {0}
     period = ("--from", "2020-01-01T00:00:00Z", "--to", "2100-01-01T00:00:00Z")
-    printed = cli("statement", "--house", *period, "--json").json
+    printed = cli("statement", "--operating", *period, "--json").json
     assert {row["account"]: row["closing"] for row in printed["accounts"]}["costs"] == 40
     on = {row.get("lies_on"): row["closing"] for row in printed["accounts"] if row["account"] == "bank_cash"}
     assert on[f"sim/{account.upper()}"] == 860, "cash is a line of its own for each account"

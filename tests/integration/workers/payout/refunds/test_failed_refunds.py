@@ -267,7 +267,7 @@ def test_late_settlement_is_not_booked_if_the_refund_amount_changed(
         "UPDATE refunds SET sent_at = sent_at - interval '1 minute' WHERE refund_id = :it", it=refund
     )
     by_two = ("--evidence", "letter 4711", "--operator", "ada", "--second-operator", "grace")
-    assert cli("refund", "end", shop, refund, "--not-made", *by_two).exit_code == 0
+    assert cli("refund", "resolve", shop, refund, "--not-paid", *by_two).exit_code == 0
     if taken_first:
         harness.send_bank_events(bank_credited(credit_data(order, amount=3_000)))
     else:

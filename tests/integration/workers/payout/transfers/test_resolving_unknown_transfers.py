@@ -36,17 +36,17 @@ def test_resolving_a_payout_needs_two_operators_and_the_waiting_period(
     cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, seller, withdrawal = a_withdrawal(harness)
-    early = cli("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
+    early = cli("withdrawal", "resolve", shop, withdrawal, "--not-paid", *BOTH)
     assert early.exit_code == 1
     assert "the bank may still report it" in early.err
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
-    assert cli("withdrawal", "end", shop, withdrawal, "--not-made", *EVIDENCE).exit_code == 2
-    assert cli("withdrawal", "end", shop, withdrawal, *BOTH).exit_code == 2
-    ended = cli("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
+    assert cli("withdrawal", "resolve", shop, withdrawal, "--not-paid", *EVIDENCE).exit_code == 2
+    assert cli("withdrawal", "resolve", shop, withdrawal, *BOTH).exit_code == 2
+    ended = cli("withdrawal", "resolve", shop, withdrawal, "--not-paid", *BOTH)
     assert ended.exit_code == 0, ended.err
     assert balance(harness.engine, shop, seller)["available"] == 10_000
-    again = cli("withdrawal", "end", shop, withdrawal, "--made", *BOTH)
+    again = cli("withdrawal", "resolve", shop, withdrawal, "--paid", *BOTH)
     assert again.exit_code == 1
     assert "is already final" in again.err
     books_are_right(cli)
@@ -58,7 +58,7 @@ def test_trace_shows_the_bank_response_and_who_resolved_it(
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     shop, _, withdrawal = a_withdrawal(harness)
     harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
-    assert cli("withdrawal", "end", shop, withdrawal, "--made", *BOTH).exit_code == 0
+    assert cli("withdrawal", "resolve", shop, withdrawal, "--paid", *BOTH).exit_code == 0
     emitted = cli("trace", "--shop", shop, "--withdrawal", withdrawal, "--json").json
     happened = [line["what"] for line in emitted["timeline"]]
     assert "last bank status: HTTP 502" in happened
@@ -76,7 +76,7 @@ def test_two_operators_resolve_an_unknown_refund(
         refund_requested(shop, held_order(harness, shop), {SELLER: 4_000}, refund_id=refund_id)
     )
     harness.execute("UPDATE refunds SET sent_at = sent_at - interval '1 minute'")
-    ended = cli("refund", "end", shop, refund_id, "--made", "--json", *BOTH)
+    ended = cli("refund", "resolve", shop, refund_id, "--paid", "--json", *BOTH)
     assert (ended.exit_code, ended.json["verdict"], ended.json["amount"]) == (0, "made", 4_000)
     assert harness.value("SELECT state FROM refunds WHERE refund_id = :id", id=refund_id) == "settled"
     books_are_right(cli)
@@ -89,14 +89,14 @@ def test_two_operators_resolve_an_unknown_credit_return(
     line = credit_data(order_data())
     harness.send_bank_events(bank_credited(line))
     named = ("sim", line["statement_line"])
-    early = cli("suspense", "end", *named, "--made", *BOTH)
+    early = cli("suspense", "resolve", *named, "--paid", *BOTH)
     assert early.exit_code == 1
     assert "was not returned" in early.err
     assert cli("suspense", "return", *named, "--why", "paid twice", *BOTH[2:]).exit_code == 0
     harness.relay()
     harness.execute("UPDATE credit_returns SET sent_at = sent_at - interval '1 minute'")
-    assert cli("suspense", "end", *named, "--made", *EVIDENCE).exit_code == 2
-    assert cli("suspense", "end", *named, "--made", *BOTH).exit_code == 0
+    assert cli("suspense", "resolve", *named, "--paid", *EVIDENCE).exit_code == 2
+    assert cli("suspense", "resolve", *named, "--paid", *BOTH).exit_code == 0
     emitted = cli("suspense", "return", *named, "--why", "paid twice", "--json", *BOTH[2:]).json
     assert emitted["again"] is True
     assert emitted["state"] == "settled"

@@ -81,7 +81,7 @@ def make_shop(
         harness = make_harness(bank)
         shop = harness.a_shop(fee_bps=1_000)
         harness.released_order(shop, splits={"s-1": 100_000})
-        claim = ("claim", "add", "--shop", shop, "--seller", seller_of(harness, shop), "--amount", "5000")
+        claim = ("clawback", "add", "--shop", shop, "--seller", seller_of(harness, shop), "--amount", "5000")
         assert holdfast(*claim, "--currency", "CNY", "--id", "c-1", *WHY).err == ""
         account = ("shop", "destination", "add", shop, "main", "--file", "-")
         assert holdfast(*account, *WHY, stdin=json.dumps(DESTINATION)).exit_code == 0
@@ -271,7 +271,7 @@ def test_clawback_for_a_reversed_credit_is_not_payable_to_the_shop(funded_shop: 
 
 def undo(funded_shop: ShopWithFunds, name: str) -> Ran:
     return funded_shop.holdfast(
-        "claim", "undo", "--shop", funded_shop.shop, name, *WHY, "--second-operator", "grace"
+        "clawback", "undo", "--shop", funded_shop.shop, name, *WHY, "--second-operator", "grace"
     )
 
 
@@ -285,7 +285,7 @@ def test_undoing_a_clawback_paid_to_the_shop_needs_cash_to_cover_it(
     assert refused.exit_code == 1, refused.err
     assert "covers 0.00 CNY" in refused.err, refused.err
     seller = funded_shop.harness.a_seller(funded_shop.harness.platform(funded_shop.shop))
-    claim = ("claim", "add", "--shop", funded_shop.shop, "--amount", "50.00 CNY", *WHY)
+    claim = ("clawback", "add", "--shop", funded_shop.shop, "--amount", "50.00 CNY", *WHY)
     assert funded_shop.holdfast(*claim, "--seller", seller, "--id", "owed").exit_code == 0
     assert undo(funded_shop, "c-1").exit_code == 1, "another seller's debt is no cash"
     assert undo(funded_shop, "owed").exit_code == 0, "waiving a debt needs none"
@@ -296,7 +296,7 @@ def test_undoing_a_clawback_paid_to_the_shop_needs_cash_to_cover_it(
 
 def test_sellers_unpaid_debt_cannot_be_paid_out(funded_shop: ShopWithFunds) -> None:
     seller = funded_shop.harness.a_seller(funded_shop.harness.platform(funded_shop.shop))
-    claim = ("claim", "add", "--shop", funded_shop.shop, "--seller", seller, "--amount", "12000")
+    claim = ("clawback", "add", "--shop", funded_shop.shop, "--seller", seller, "--amount", "12000")
     funded_shop.holdfast(*claim, "--currency", "CNY", "--id", "c-2", *WHY)
     assert funded_shop.books == {"fees": 10_000, "recovered": 17_000}
     assert funded_shop.payable(TransferSource.RECOVERED) == 15_000, (

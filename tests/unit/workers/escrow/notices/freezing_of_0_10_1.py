@@ -39,7 +39,7 @@ def find_freezing(totals, refunded_minor, assigned_minor):
 
 def _find_expected(totals, refunded_minor):
     standing = list_standing(totals.cases)
-    expected = find_undeclared(totals.cases, find_deductions(totals).declared_minor)
+    expected = find_undeclared(totals.cases, find_deductions(totals).own_refunds_minor)
     unmatched_minor = totals.declared_minor + totals.reimbursed_minor
     unmatched_minor -= sum(case.amount_minor - expected[case.case_id] for case in standing)
     for case in (case for case in standing if case.is_refund):
