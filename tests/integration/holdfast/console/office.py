@@ -33,6 +33,15 @@ from tests.workflow_support.shortcuts import cheap_verifier
 
 
 @dataclass(frozen=True)
+class Clock:
+    """The time of a console's sessions, which a test sets."""
+
+    now = 0.0
+
+    def __call__(self):
+        return self.now
+
+
 class Login:
     name: str
     login: str

@@ -16,19 +16,12 @@ from holdfast.console import sessions
 from holdfast.console.app import ROUTES
 from holdfast.console.protection import HEADERS
 from tests.integration.holdfast.console.certificates import a_certificate
-from tests.integration.holdfast.console.office import Browser, text_of, value_of
+from tests.integration.holdfast.console.office import Browser, Clock, text_of, value_of
 from tests.workflow_support.schemas import group_roles, schema_variable
 
 EVERY_ROUTE = [(min(route.methods), route.path.format(name="pause")) for route in ROUTES]
 BEHIND_LOGIN = [route for route in EVERY_ROUTE if route[1] != "/login"]
 FORMS = [path for method, path in EVERY_ROUTE if method == "POST"]
-
-
-class Clock:
-    now = 0.0
-
-    def __call__(self):
-        return self.now
 
 
 @pytest.fixture

@@ -7,8 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from holdfast.console import sessions
-from tests.integration.holdfast.console.office import Browser, text_of, value_of
-from tests.integration.holdfast.console.test_access import Clock
+from tests.integration.holdfast.console.office import Browser, Clock, text_of, value_of
 
 CLAWBACK = "/actions/clawback?shop=lantern&seller=s-1"
 FREEZE = "/actions/freeze?shop=lantern&seller=s-3"
