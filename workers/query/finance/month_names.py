@@ -67,7 +67,10 @@ _OWN_CHANGES: Final[Mapping[Heading, tuple[str, ...]]] = {
         PostingKind.DIFFERENCE_COST,
         PostingKind.RETURN_COST_BORNE,
     ),
-    Heading(Section.COST, "bank_charges", "Bank charges and write-offs"): (PostingKind.COST_BOOKED,),
+    Heading(Section.COST, "bank_charges", "Bank charges and write-offs"): (
+        PostingKind.COST_BOOKED,
+        PostingKind.COST_REVERSED,
+    ),
     Heading(Section.TRANSFER, "deposits", "Deposits"): (
         PostingKind.DEPOSIT_RECEIVED,
         PostingKind.DEPOSIT_RETURNED,
@@ -220,6 +223,7 @@ KIND_NAMES: Final[Mapping[str, str]] = {
     PostingKind.CASH_LEFT: "Transfers between operating accounts sent",
     PostingKind.CASH_ARRIVED: "Transfers between operating accounts received",
     PostingKind.COST_BOOKED: "Bank charges and write-offs",
+    PostingKind.COST_REVERSED: "Charges and write-offs that were refunds",
     PostingKind.INCOME_BOOKED: "Interest and unclaimed money",
     PostingKind.OWN_MONEY_IN: "Company's funds paid in",
     PostingKind.OWN_MONEY_OUT: "Company's funds withdrawn",
