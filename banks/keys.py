@@ -29,7 +29,7 @@ def read_signing_key(path: Path) -> Ed25519PrivateKey:
         return Ed25519PrivateKey.from_private_bytes(seed)
     except OSError as error:
         raise CannotStart(f"the bank's key file can't be read: {error}") from error
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         # `from None`: the library's error may repeat what the file holds.
         raise CannotStart(f"{path} does not contain a 32-byte Ed25519 seed in base64") from None
 

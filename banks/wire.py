@@ -2,7 +2,7 @@
 
 import hashlib
 from http import HTTPStatus
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from pydantic import Field, TypeAdapter, ValidationError
 
@@ -64,12 +64,10 @@ class RequestRefused(Exception):
         self.body = {"error": error, "reason": reason, **facts}
 
 
-RequestT = TypeVar("RequestT")
-
 TRANSFER: TypeAdapter[TransferRequest] = TypeAdapter(TransferRequest)
 
 
-def read_request(kind: TypeAdapter[RequestT], body: bytes) -> RequestT:
+def read_request[RequestT](kind: TypeAdapter[RequestT], body: bytes) -> RequestT:
     """
     Read a request's JSON.
 

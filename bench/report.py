@@ -88,7 +88,7 @@ def describe_commit() -> str:
     try:
         commit = git("rev-parse", "--short=8", "HEAD")
         changes = git("diff", "--name-only", "HEAD", "--", ".", ":!docs", ":!*.md")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "an unknown commit"
     return f"commit `{commit}`" + (" with uncommitted changes" if changes else "")
 

@@ -22,7 +22,7 @@ def main() -> None:
         body = json.loads(fields)
         # The copy of the request inside makes the password valid only for this request.
         content = body | json.loads(secrets) | {"shop_id": shop, "event_id": key}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         sys.exit("give the shop, the Idempotency-Key, and the fields and the secrets as two JSON objects")
     try:
         sealed = HoldfastKeys("holdfast-keys.json").seal(json.dumps(content).encode())

@@ -136,7 +136,7 @@ class Environment:
         return str(url) if url is not None else None
 
     @property
-    def vault(self) -> "Vault":
+    def vault(self) -> Vault:
         from infra.keys.vault import open_vault  # noqa: PLC0415 - slow to import, and rarely needed
 
         self._require_declared(Resource.VAULT)

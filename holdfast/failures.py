@@ -52,7 +52,7 @@ _NO_SESSION: Final = (
 
 
 @contextmanager
-def database_failures(settings: Settings) -> "Iterator[None]":
+def database_failures(settings: Settings) -> Iterator[None]:
     """
     Translate database errors into `CommandFailed`.
 
@@ -66,7 +66,7 @@ def database_failures(settings: Settings) -> "Iterator[None]":
 
 
 @contextmanager
-def command_failures(settings: Settings, resources: Resource) -> "Iterator[None]":
+def command_failures(settings: Settings, resources: Resource) -> Iterator[None]:
     """Translate the errors of the database, and of the broker if it is used, into `CommandFailed`."""
     with database_failures(settings), ExitStack() as stack:
         if Resource.BROKER in resources:

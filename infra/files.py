@@ -128,6 +128,6 @@ def read_json_object(path: Path) -> dict[str, object]:
     """Return the JSON object in a file; an empty one if the file is missing or damaged."""
     try:
         content = json.loads(read_text(path))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}
     return content if isinstance(content, dict) else {}

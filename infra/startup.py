@@ -3,7 +3,6 @@
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 import structlog
 from sqlalchemy.exc import DataError, IntegrityError, NotSupportedError, ProgrammingError, SQLAlchemyError
@@ -13,8 +12,6 @@ from infra.outages import Outage, cause_of
 from infra.postgres.refusals import configuration_error
 
 log = structlog.get_logger(__name__)
-
-Result = TypeVar("Result")
 
 
 class WrongDeployment(Exception):
@@ -38,7 +35,7 @@ def refusing_wrong_database(database_url: str) -> Iterator[None]:
         raise
 
 
-def retry_start(step: Callable[[], Result], database_url: str) -> Result:
+def retry_start[Result](step: Callable[[], Result], database_url: str) -> Result:
     """
     Repeat a step of the start while the database is unavailable or a lock is taken; return its result.
 

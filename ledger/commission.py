@@ -55,7 +55,7 @@ class Commission(Struct, frozen=True, gc=False):
             return 0
         return fee_minor(kept_minor, hold_rate_bps(0, min(unnamed_fee_minor, rest_minor), rest_minor))
 
-    def with_refund(self, amount_minor: int, named_fee_minor: int | None) -> "Commission":
+    def with_refund(self, amount_minor: int, named_fee_minor: int | None) -> Commission:
         """Return it after a refund, which may name a fee. Negative amounts cancel such a refund."""
         if named_fee_minor is None:
             return self

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Sequence
 from datetime import date
 from itertools import groupby, pairwise
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 
 class Extent(Protocol):
@@ -22,19 +22,16 @@ class Extent(Protocol):
     def closing_minor(self) -> int | None: ...
 
 
-_S = TypeVar("_S", bound=Extent)
-
-
-def in_order(
-    statements: Iterable[_S], *, opening_minor: int | None = None, opening_day: date | None = None
-) -> list[_S]:
+def in_order[S: Extent](
+    statements: Iterable[S], *, opening_minor: int | None = None, opening_day: date | None = None
+) -> list[S]:
     """
     Order one account's statements by day, and each day's so that each opens with the last closing balance.
 
     Where the balances allow several orders, the given one is kept. `opening_minor` is the account's
     registered balance at the end of `opening_day`.
     """
-    ordered: list[_S] = []
+    ordered: list[S] = []
     by_day = sorted(statements, key=lambda statement: statement.last_day)
     days = [[*of_day] for _, of_day in groupby(by_day, key=lambda statement: statement.last_day)]
     for of_day, of_next_day in pairwise([*days, []]):
@@ -56,7 +53,7 @@ def _is_ring(statements: Sequence[Extent]) -> bool:
     )
 
 
-def _order_day(statements: list[_S], starts: Sequence[int | None]) -> list[_S]:
+def _order_day[S: Extent](statements: list[S], starts: Sequence[int | None]) -> list[S]:
     """Order a day's statements; `starts` are the balances with which the day should open."""
     if len(statements) == 1:
         return statements
@@ -79,13 +76,13 @@ def _skips_a_number(statements: Sequence[Extent]) -> bool:
     return len(numbers) == len(statements) and max(numbers) - min(numbers) >= len(numbers)
 
 
-def _find_chain(statements: Sequence[_S], start_minor: int | None) -> list[_S]:
+def _find_chain[S: Extent](statements: Sequence[S], start_minor: int | None) -> list[S]:
     """Return a chain through all statements from this balance, or nothing (Hierholzer's algorithm)."""
-    unused: dict[int | None, deque[_S]] = defaultdict(deque)
+    unused: dict[int | None, deque[S]] = defaultdict(deque)
     for statement in statements:
         unused[statement.opening_minor].append(statement)
-    path: list[_S] = []
-    chain: list[_S] = []
+    path: list[S] = []
+    chain: list[S] = []
     while path or unused[start_minor]:
         following = unused[path[-1].closing_minor if path else start_minor]
         if following:
@@ -97,7 +94,7 @@ def _find_chain(statements: Sequence[_S], start_minor: int | None) -> list[_S]:
     return chain if is_unbroken and len(chain) == len(statements) else []
 
 
-def _follow_balances(statements: Sequence[_S], start_minor: int | None) -> list[_S]:
+def _follow_balances[S: Extent](statements: Sequence[S], start_minor: int | None) -> list[S]:
     """Order a day that has a gap: take the first statement that continues the balance, or else the first."""
     remaining = [*statements]
     ordered = []

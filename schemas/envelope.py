@@ -236,9 +236,9 @@ def _scan(text: str, start: int) -> tuple[Any, int, _Repeated]:
     try:
         try:
             value, end = _DECODER.raw_decode(text, start)
-        except (json.JSONDecodeError, MalformedMessage):
+        except json.JSONDecodeError, MalformedMessage:
             raise
-        except (_RepeatedKey, ValueError):
+        except _RepeatedKey, ValueError:
             # A duplicate key or an integer with thousands of digits is valid JSON, but only the slow decoder
             # can identify the event that contains it.
             value, end = _careful_decoder(repeated).raw_decode(text, start)
@@ -349,7 +349,7 @@ def _check_time(event: dict[str, Any], where: str) -> None:
         return
     try:
         parse_rfc3339(event["time"])
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise MalformedMessage(
             QuarantineReason.BAD_ENVELOPE, where + "time: must be RFC 3339 with an offset"
         ) from None

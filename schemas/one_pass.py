@@ -196,11 +196,24 @@ def _values_of(events: Sequence[_Event], body: bytes) -> OrdersRead | None:
         return None
     try:
         paid_at = instants_of(times)[: len(orders)]
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return OrdersRead(
         [Envelope(event_id, source, _TYPE, None) for event_id in event_ids],
-        list(map(FastOrder, order_ids, buyer_ids, amounts, currencies, paid_at, references, splits, days)),
+        list(
+            map(
+                FastOrder,
+                order_ids,
+                buyer_ids,
+                amounts,
+                currencies,
+                paid_at,
+                references,
+                splits,
+                days,
+                strict=True,
+            )
+        ),
     )
 
 

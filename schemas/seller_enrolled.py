@@ -34,7 +34,7 @@ def _valid_iban(text: str) -> str:
     if _IBAN_TEXT.fullmatch(text) is not None:
         try:
             return str(IBAN(text).compact)
-        except (SchwiftyException, ValueError):
+        except SchwiftyException, ValueError:
             pass  # its message contains the account, so it must not become our error's context
     raise PydanticCustomError("iban", "Input should be a valid IBAN")
 

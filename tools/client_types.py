@@ -22,7 +22,7 @@ Annotate an event as `AnyEvent`, and a type checker knows `event.data` after a t
 Nothing is validated at run time, so the types, fields and values of a later release arrive too.
 """
 
-from typing import Literal, NotRequired, TypeAlias, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from holdfast_client.events import TypedEvent
 '''
@@ -40,7 +40,7 @@ def render() -> str:
         f'    "{one}": "{INBOUND[one].SUBJECT}",\n' for one in sorted(INBOUND) if INBOUND[one].SCOPE
     )
     last_lines = (
-        f"AnyEvent: TypeAlias = (\n    {members}\n)\n\n"
+        f"type AnyEvent = (\n    {members}\n)\n\n"
         f"# The events that need a `request_id`.\nQUERIES = frozenset({{\n{queries}}})\n\n"
         f"# The id without which an event cannot be answered.\nSUBJECTS = {{\n{subjects}}}\n"
     )

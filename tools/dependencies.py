@@ -40,7 +40,7 @@ def parse_report(report: str) -> Verdict:
     """Parse a JSON report from pip-audit; an invalid report counts as nothing audited."""
     try:
         packages: list[Mapping[str, Any]] = json.loads(report)["dependencies"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return Verdict((), 0, ())
     audited = [package for package in packages if "skip_reason" not in package]
     return Verdict(
@@ -106,7 +106,7 @@ def _write_bill() -> None:
     sys.stderr.write(f"dependencies: bill of materials in {_BILL.relative_to(_CHECKOUT)}\n")
 
 
-def _run(command: Sequence[str]) -> "subprocess.CompletedProcess[str]":
+def _run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
     program, *arguments = command
     return subprocess.run(  # noqa: S603 - our own tools, no shell is involved
         [str(Path(sys.executable).parent / program), *arguments],

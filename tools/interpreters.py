@@ -16,7 +16,7 @@ _CHECKOUT: Final = Path(__file__).parents[1]
 _ENVIRONMENTS: Final = _CHECKOUT / ".local" / "interpreters"
 _LOCK: Final = _CHECKOUT / "requirements/dev.lock"
 _TEST: Final = "tests/unit/schemas/test_verdicts_on_every_interpreter.py"
-_OLDEST_MINOR: Final = 11
+_OLDEST_MINOR: Final = 14
 # What `schemas/` imports, and pytest; with what these need.
 _PACKAGES: Final = frozenset(
     {

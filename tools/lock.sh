@@ -12,7 +12,7 @@ tools=.local/lock-tools
 pin() {
     # Standard input adds what the project itself is built with: it is installed without build isolation.
     printf 'hatchling\n' | "$tools/bin/uv" pip compile --quiet "${options[@]}" --generate-hashes \
-        --python-version 3.11 --no-header --no-annotate "$@" pyproject.toml -
+        --python-version "$(cat .python-version)" --no-header --no-annotate "$@" pyproject.toml -
 }
 pin --extra bench --output-file requirements/bench.lock
 # The locks are installed on top of each other, so all use the versions of the largest.

@@ -55,16 +55,16 @@ fail() { printf 'setup: %s\n' "$*" >&2; exit 1; }
 # The lock belongs to the open file, so it outlasts the program that takes it.
 lock_descriptor() {
     if command -v flock >/dev/null; then flock "$1"; return; fi
-    "${python:-python3}" -c "import fcntl; fcntl.flock($1, fcntl.LOCK_EX)" || fail "install Python 3.11 or newer"
+    "${python:-python3}" -c "import fcntl; fcntl.flock($1, fcntl.LOCK_EX)" || fail "install Python 3.14 or newer"
 }
 
 # ---------------------------------------------------------------------------- what is missing
 
-can_make_venvs() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
+can_make_venvs() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; }
 
 find_python() {
     local name path
-    for name in python3.11 python3 python3.12 python3.13 python3.14 python3.15; do
+    for name in "python$(cat "$checkout/.python-version")" python3 python3.15; do
         path=$(command -v "$name") || continue
         if can_make_venvs "$path"; then printf '%s\n' "$path"; return; fi
     done
@@ -84,7 +84,7 @@ has_java() { command -v java && [ -e /usr/share/java/amqp-client.jar ] && [ -e /
 # Lists the missing servers (`broker`, `database`), using the same code that starts them.
 programs() { (cd "$checkout" && PYTHONDONTWRITEBYTECODE=1 "${python:-$venv/bin/python}" -m holdfast.sandbox.programs "$@"); }
 
-needs_venv() { ! "$venv/bin/python" -c 'import pip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
+needs_venv() { ! "$venv/bin/python" -c 'import pip, sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; }
 
 # ---------------------------------------------------------------------------- Debian packages
 
@@ -215,7 +215,7 @@ unpack_wheel() { # NAME FOLDER ADVICE
     mv "$2.new" "$2"
 }
 
-# Node without root: a wheel has its program and npm, but no command for npm.
+# Debian's Node.js is too old. A wheel has its program and npm, but no command for npm.
 install_node() {
     unpack_wheel node "$local_folder/node" "put node and npm on PATH"
     mkdir -p "$tools"
@@ -227,7 +227,7 @@ install_node() {
 
 # axe-core checks accessibility, and jose opens what the seller page seals. Neither has dependencies.
 install_axe() {
-    local version=4.14.1 jose=5.10.0 folder=$local_folder/axe log=$local_folder/log/axe.log
+    local version=4.14.2 jose=6.3.3 folder=$local_folder/axe log=$local_folder/log/axe.log
     if grep -qs "\"version\": \"$version\"" "$folder/node_modules/axe-core/package.json" &&
         grep -qs "\"version\": \"$jose\"" "$folder/node_modules/jose/package.json"; then return; fi
     say "installing axe-core $version and jose $jose into .local/axe"
@@ -292,7 +292,7 @@ unpack_or_fail() {
 # Prints one message that lists every version on this system that is too old, including its packages.
 too_old() {
     local found=() name package oldest version
-    if [ -z "$python" ]; then found+=("Python $(python3 -c 'import platform; print(platform.python_version())' 2>/dev/null || echo none) (3.11 is the oldest that works)"); fi
+    if [ -z "$python" ]; then found+=("Python $(python3 -c 'import platform; print(platform.python_version())' 2>/dev/null || echo none) (3.14 is the oldest that works)"); fi
     while read -r name package oldest; do
         version=$(apt-cache policy "$package" 2>/dev/null | sed -n 's/^ *Candidate: //p')
         if [ -n "$version" ] && [ "$version" != '(none)' ] && dpkg --compare-versions "$version" lt "$oldest"; then
@@ -307,13 +307,7 @@ too_old() {
 }
 
 if needs_venv && [ -z "$python" ]; then
-    if can_install; then
-        install_or_fail python3-venv
-        python=$(find_python) || python=''
-    fi
-    if [ -z "$python" ]; then
-        fail "no Python 3.11 or newer that can make virtual environments: install one (Debian: python3-venv), and set HOLDFAST_BROKER_URL and HOLDFAST_DATABASE_URL where servers are too old. $(too_old)"
-    fi
+    fail "no Python 3.14 or newer that can make virtual environments: install one (see docs/reference/systems.md), and set HOLDFAST_BROKER_URL and HOLDFAST_DATABASE_URL where servers are too old. $(too_old)"
 fi
 
 wanted=()
@@ -361,8 +355,12 @@ if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
 # Its SFTP is tested against OpenSSH's server.
 system_ssh=''
 if [ "$purpose" = dev ] && ! command -v sshd >/dev/null; then packages+=(openssh-server) system_ssh=ssh; fi
-if [[ $purpose =~ ^(dev|smoke|console)$ ]] && ! has_node; then
-    if can_install; then packages+=(nodejs npm); else node_missing=1; fi
+if [[ $purpose =~ ^(dev|smoke|console)$ ]]; then
+    if ! has_node; then
+        node_missing=1
+    elif (($(node -p 'parseInt(process.versions.node)') < 26)); then
+        fail "Node.js $(node --version) is too old: put version 26 or newer first on PATH"
+    fi
 fi
 
 if [[ $purpose =~ ^(smoke|console)$ ]] && ! command -v chromium >/dev/null; then

@@ -64,7 +64,7 @@ class BaseCommand(BaseModel):
     """How much the command line and the console read of its `RawFile`."""
     extra_seconds: ClassVar[float] = 0
     """How much longer than for other commands its caller waits for the `approvals` process."""
-    defined: ClassVar[dict[str, type["BaseCommand"]]] = {}
+    defined: ClassVar[dict[str, type[BaseCommand]]] = {}
     """The commands that have been imported, by name."""
 
     why: WhyOption = ""

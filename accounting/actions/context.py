@@ -66,7 +66,7 @@ class CommandSession:
         return open_vault(self.settings)
 
     @contextmanager
-    def transaction(self, within: Connection | None = None) -> Iterator["Context"]:
+    def transaction(self, within: Connection | None = None) -> Iterator[Context]:
         """Open a unit of work; it is a savepoint if it runs `within` an open transaction."""
 
         @contextmanager

@@ -71,7 +71,7 @@ class DayRecord:
             "paused_payouts": self.paused_payouts,
         }
 
-    def differs_from(self, before: "DayRecord") -> bool:
+    def differs_from(self, before: DayRecord) -> bool:
         """Return whether this result differs from the day's previous record and so needs a new row."""
         return (self.statements, self.verdict, self.difference_minor) != (
             before.statements,

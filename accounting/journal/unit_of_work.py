@@ -11,7 +11,6 @@ from datetime import datetime, timedelta
 from functools import partial
 from itertools import groupby
 from time import monotonic
-from typing import TypeVar
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -42,7 +41,6 @@ from schemas.told import OutgoingData
 
 AfterCommit = Callable[[Sequence[OutboxRow]], None]
 FindProcessedUntil = Callable[[Connection, Collection[str]], datetime]
-Result = TypeVar("Result")
 
 # How long inserts stay pessimistic. Duplicates come in bursts: after a crash, or when a shop resends a day.
 _PESSIMISTIC_SECONDS = 1.0
@@ -246,7 +244,7 @@ class Transactions:
         self._grace_seconds = grace_seconds
         self._pessimistic_until = 0.0
 
-    def run(self, name: str, body: Callable[[UnitOfWork], Result]) -> Result:
+    def run[Result](self, name: str, body: Callable[[UnitOfWork], Result]) -> Result:
         """
         Run `body` in one transaction with optimistic inserts; rerun it on a unique violation.
 

@@ -105,7 +105,7 @@ _SOURCES: Final[Mapping[Kind, _Source]] = {
 
 def _stream(
     connection: Connection, statement: str, values: Mapping[str, object], *, at_once: int = _FETCHED_AT_ONCE
-) -> Generator[dict[str, Any], None, None]:
+) -> Generator[dict[str, Any]]:
     with connection.execute(text(statement), values, execution_options={"yield_per": at_once}) as rows:
         yield from map(dict, rows.mappings())
 
@@ -122,7 +122,7 @@ class OldRow:
 
 def read_old_rows(
     connection: Connection, kind: Kind, *, since: datetime, until: datetime
-) -> Generator[OldRow, None, None]:
+) -> Generator[OldRow]:
     """Stream the rows of a period that may be removed, oldest first."""
     source = _SOURCES[kind]
     statement = f"""
@@ -236,7 +236,7 @@ def _read_archives(connection: Connection, chosen: str, values: Mapping[str, obj
     # A row of an unknown kind has no effect on any check.
     known = f"kind IN {tuple(kind.value for kind in Kind)}"
     with closing(_stream(connection, _ARCHIVES.format(f"{known} AND {chosen}"), values)) as rows:
-        yield from (Archive(**row | {"kind": Kind(row["kind"])}) for row in rows)
+        yield from (Archive(**dict[str, Any](row, kind=Kind(row["kind"]))) for row in rows)
 
 
 def read_archives(connection: Connection, *, written_from: int = 0) -> Iterator[Archive]:

@@ -63,7 +63,7 @@ class Unfunded:
     # The part of the loss that was reversed, and has no clawback yet.
     to_claw_back_minor: int = 0
 
-    def __add__(self, other: "Unfunded") -> "Unfunded":
+    def __add__(self, other: Unfunded) -> Unfunded:
         return Unfunded(**{name: getattr(self, name) + getattr(other, name) for name in self.__slots__})
 
 

@@ -63,7 +63,7 @@ class BadProfile(Exception):
 def _zone(name: str) -> str:
     try:
         ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError):
+    except ZoneInfoNotFoundError, ValueError:
         raise ValueError("must be a time zone such as Europe/Berlin") from None
     return name
 
@@ -100,7 +100,7 @@ def _encoding(name: str) -> str:
     tags = ":20:?~<>/+,.-\r\n" + string.ascii_letters + string.digits
     try:
         is_usable = tags.encode().decode(name) == tags
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         is_usable = False
     if not is_usable:
         raise ValueError("must be an encoding that includes ASCII, such as cp1250, cp852 or iso-8859-2")

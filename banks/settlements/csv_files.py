@@ -76,7 +76,7 @@ def find_header(source: Source, names: Collection[str]) -> Header | None:
                 if len({column for column in columns if column in names}) > 1:
                     cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True))
                     return Header(number, delimiter, tuple(map(normalize, cells)))
-    except (Unreadable, csv.Error):
+    except Unreadable, csv.Error:
         return None
     return None
 

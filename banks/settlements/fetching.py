@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -22,8 +22,6 @@ TIMEOUT_SECONDS: Final = 60
 _RETRY_SECONDS: Final = (1, 4, 15)
 # Inside the incoming folder, where the connector reads no name that begins with a dot.
 _RECORDS: Final = ".fetched"
-
-T = TypeVar("T")
 
 
 class FetchFailed(Exception):
@@ -117,7 +115,7 @@ def fetching(provider: str, incoming: Path) -> Iterator[Fetch]:
             fetch.save()
 
 
-def with_retries(request: Callable[[], T]) -> T:
+def with_retries[T](request: Callable[[], T]) -> T:
     """Repeat a request a few times while it raises ProviderBusy."""
     for seconds in _RETRY_SECONDS:
         try:
@@ -138,5 +136,5 @@ def find_last_successes(incoming: Path) -> dict[str, float]:
 def _read_record(path: Path) -> _Record | None:
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Record)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None

@@ -1,4 +1,4 @@
-// A shop and its sellers' platform in one file, for Node 18 or newer: signs, seals, publishes, reads and checks.
+// A shop and its sellers' platform in one file, for Node 26 or newer: signs, seals, publishes, reads and checks.
 //
 //   npm ci
 //   node shop.mjs keygen acme.key                       prints the public key for `holdfast shop key add`

@@ -13,7 +13,7 @@ def is_from_stripe(body: bytes, signature: str | None, secret: str) -> bool:
         stripe.WebhookSignature.verify_header(
             body.decode(), signature, secret, stripe.Webhook.DEFAULT_TOLERANCE
         )
-    except (stripe.SignatureVerificationError, UnicodeDecodeError):
+    except stripe.SignatureVerificationError, UnicodeDecodeError:
         return False
     return True
 

@@ -135,7 +135,7 @@ def receive_holdfast(db: Connection, request: Request, body: bytes) -> object:
         raise HTTPException(401, "the shop's file has no webhook_secret")
     try:
         envelope = Webhook(secret).verify(body, dict(request.headers))
-    except (WebhookVerificationError, ValueError):
+    except WebhookVerificationError, ValueError:
         raise HTTPException(401, "the signature does not match the webhook_secret") from None
     db.close()  # `handle` commits a transaction of its own
     consumer.handle(request.app.state.engine, Event(envelope))
@@ -164,7 +164,7 @@ def receive_adyen(db: Connection, _request: Request, body: bytes) -> object:
             notification["NotificationRequestItem"] for notification in json.loads(body)["notificationItems"]
         ]
         is_signed = key and all(providers.is_from_adyen(item, key) for item in items)
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         raise HTTPException(400, "the body is not a standard webhook of Adyen") from None
     if not is_signed:
         raise HTTPException(401, "the signature does not match ADYEN_HMAC_KEY")

@@ -55,7 +55,7 @@ class Preview:
     """The stored fields, as `proposal show --json` prints them; `effect` has the actions of a dry run."""
     facts: Facts = field(default_factory=list)
     """The current state of what an open proposal is about; see `BaseCommand.facts`."""
-    records: Sequence["Record"] = ()
+    records: Sequence[Record] = ()
     """The entries, orders and so on that an open proposal names. They are not part of the digest."""
     done: Sequence[Mapping[Any, Any]] | None = None
     """The actions of an executed batch, which may have shrunk since its dry run. None for any other."""

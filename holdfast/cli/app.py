@@ -212,7 +212,7 @@ def _run(arguments: Sequence[str] | None) -> int:
             _app_for(arguments)
         silence_logs()
         outcome = run_command(None if arguments is None else list(arguments))
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         return _INTERRUPTED
     except OutputLost as lost:
         return _end_without_output(lost)
@@ -238,7 +238,7 @@ def run_command(arguments: list[str] | None) -> CommandExit:
     """Run one command; an error becomes a message and an exit code."""
     try:
         exit_code = _app_for(arguments)(args=arguments, prog_name="holdfast", standalone_mode=False)
-    except (typer.Abort, OutputLost):
+    except typer.Abort, OutputLost:
         raise
     except Exception as error:  # noqa: BLE001 - see `main`
         message, exit_code = _explain(error)

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from copy import copy
 from enum import EnumType
-from typing import Any, Final, TypeGuard, TypeVar
+from typing import Any, Final, TypeGuard
 
 import typer
 from typer.core import TyperCommand, TyperGroup, TyperOption
@@ -15,13 +15,12 @@ from schemas.currencies import CURRENCY_DIGITS
 # A command that takes one of these as an argument also accepts it as an option.
 _ALSO_OPTIONS: Final = ("shop", "seller")
 _BY_OPTION: Final = "holdfast.by_option"
-_Function = TypeVar("_Function", bound=Callable[..., object])
 
 
-def example(arguments: str) -> Callable[[_Function], _Function]:
+def example[Function: Callable[..., object]](arguments: str) -> Callable[[Function], Function]:
     """Give a command's function the arguments of the example that ends its `--help`."""
 
-    def attach(function: _Function) -> _Function:
+    def attach(function: Function) -> Function:
         vars(function)["example"] = arguments
         return function
 

@@ -58,7 +58,7 @@ def _label(parameter: Any, ctx: Any) -> Text:  # noqa: ANN401 - as above
     value = parameter.display_type_rich(ctx=ctx) or ""
     if len(value) > _NAME_COLUMNS:
         value = value.replace("|", "| ")
-    if limits := parameter._get_number_range_help_str():  # noqa: SLF001
+    if limits := ", ".join(parameter._get_constraint_help()):  # noqa: SLF001
         value = f"<{limits.replace('<=x<=', '..').replace('x>=', 'from ')}>"
     return Text.assemble(
         (", ".join(names), rich_utils.STYLE_OPTION), (f" {value}".rstrip(), rich_utils.STYLE_TYPES)

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from datetime import date, datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -27,10 +27,8 @@ else:
 STANDARD_INPUT = "-"
 _MAX_FILE_BYTES = 64 << 10
 
-Value = TypeVar("Value")
 
-
-def _checked(check: Callable[[str], Value], value: str) -> Value:
+def _checked[Value](check: Callable[[str], Value], value: str) -> Value:
     try:
         return check(value)
     except ValueError as error:
@@ -176,7 +174,9 @@ def read_raw_file(path: str, limit: fields.FileLimit) -> fields.RawFile:
     return _read_file(path, limit.max_bytes, partial(fields.RawFile.of, path), remedy=limit.remedy)
 
 
-def _read_file(path: str, max_bytes: int, decode: Callable[[bytes], Value], *, remedy: str = "") -> Value:
+def _read_file[Value](
+    path: str, max_bytes: int, decode: Callable[[bytes], Value], *, remedy: str = ""
+) -> Value:
     try:
         return decode(read_bytes(None if path == STANDARD_INPUT else Path(path), max_bytes=max_bytes))
     except OSError as error:

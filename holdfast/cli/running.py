@@ -133,7 +133,7 @@ def submitting(command: BaseCommand) -> Iterator[Operator]:
             me = stack.enter_context(connected())
             me.has_encryption_key = is_set("encryption_key")
             resources = me.resources(command)
-        except (CommandFailed, SettingsError):
+        except CommandFailed, SettingsError:
             # Report all missing settings at once, and before an outage.
             Environment(command.policy.uses)
             raise

@@ -96,7 +96,7 @@ class Download(StreamingResponse):
                 await run_in_threadpool(self._chunks.close)
 
 
-def _write(visit: Visit, read: Callable[[Connection], Export]) -> Generator[str, None, None]:
+def _write(visit: Visit, read: Callable[[Connection], Export]) -> Generator[str]:
     with visit.reading() as connection:
         prepare_export(connection, idle_seconds=_PAUSE_SECONDS)
         export = read(connection)

@@ -4,29 +4,25 @@ import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
-from typing import Final, Generic, TypeVar
-
-_Answer = TypeVar("_Answer")
+from typing import Final
 
 _MAX_KEPT: Final = 20
 
 
 @dataclass(slots=True)
-class _Sending(Generic[_Answer]):
+class _Sending[Answer]:
     lock: threading.Lock = field(default_factory=threading.Lock)
-    answer: _Answer | None = None
+    answer: Answer | None = None
 
 
-class Repeats(Generic[_Answer]):
+class Repeats[Answer]:
     """The answers to a session's latest forms. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._sendings: dict[bytes, _Sending[_Answer]] = {}
+        self._sendings: dict[bytes, _Sending[Answer]] = {}
 
-    def answer(
-        self, url: str, form: Mapping[str, str], handle: Callable[[], _Answer]
-    ) -> tuple[_Answer, bool]:
+    def answer(self, url: str, form: Mapping[str, str], handle: Callable[[], Answer]) -> tuple[Answer, bool]:
         """
         Return a form's answer, and whether it is a repeat. One waits for the first; `handle` may raise.
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import date
 from functools import partial
 from http import HTTPStatus
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 from urllib.parse import parse_qsl
 
 import structlog
@@ -41,7 +41,6 @@ from workers.query.trace.reasons import explain
 
 log = structlog.get_logger(__name__)
 
-_Call = TypeVar("_Call", bound="Call")
 # Returns the limit of the file in a request's form; None if that form has no file.
 _LimitOf = Callable[[Request], FileLimit | None]
 
@@ -82,7 +81,7 @@ _TEMPLATES: Final = Environment(
 )
 _TEMPLATES.filters.update({function.__name__: function for function in _FILTERS})
 # The request that is being rendered. Imported macros do not see a template's variables.
-_VISIT: Final[ContextVar["Visit | None"]] = ContextVar("visit")
+_VISIT: Final[ContextVar[Visit | None]] = ContextVar("visit")
 
 
 def _may_use(form: str) -> bool:
@@ -324,14 +323,14 @@ def show_error(call: Call, error: PageError) -> Response:
     return call.render("error", error.status, title=title, message=str(error))
 
 
-def _showing_errors(handle: Callable[[_Call], Response], call: _Call) -> Response:
+def _showing_errors[CallT: Call](handle: Callable[[CallT], Response], call: CallT) -> Response:
     try:
         return handle(call)
     except PageError as error:
         return show_error(call, error)
     except CommandFailed as error:
         return show_error(call, PageError(formats.capitalized(str(error)), HTTPStatus.CONFLICT))
-    except (BadCursor, DataError):
+    except BadCursor, DataError:
         return show_error(call, PageError("The address is not valid. Start again from the menu."))
     except SQLAlchemyError as error:
         log.warning("console_database_error", path=call.request.url.path, error=one_line(error))

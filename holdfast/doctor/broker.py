@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 import pika
 from sqlalchemy import Connection
@@ -23,8 +23,6 @@ from infra.rabbitmq.verification import TopologyReport, verify_broker
 from infra.settings import Settings
 from ledger.ids import ShopId
 from workers.shops.store import find_shop_ids
-
-_T = TypeVar("_T")
 
 # Definitions without passwords would remove those of all processes.
 RESTORE_PERMISSIONS: Final = (
@@ -100,7 +98,7 @@ def stored_day_length() -> int | None:
     return _read_database(find_day_length)
 
 
-def _read_database(read: Callable[[Connection], _T]) -> _T | None:
+def _read_database[T](read: Callable[[Connection], T]) -> T | None:
     settings = settings_of(Resource.DATABASE)
     if settings is None:
         return None

@@ -4,7 +4,6 @@ import os
 import socket
 import ssl
 import struct
-import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -119,7 +118,7 @@ def _check_server(server: _Server) -> Iterator[Diagnosis]:
 def _check_client(file: Path) -> Iterator[Diagnosis]:
     try:
         chain = x509.load_pem_x509_certificates(file.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         yield Diagnosis(_NAME, True, f"not checked: {file} is no readable certificate", "correct `sslcert`")
     else:
         yield from _find_expiring(chain, f"the database login in {file}")
@@ -158,11 +157,6 @@ def _fetch_chain(server: _Server) -> list[x509.Certificate]:
             if plain.recv(1) != b"S":
                 raise OSError("it does not offer TLS")
         with context.wrap_socket(plain, server_hostname=server.host) as secure:
-            if sys.version_info >= (3, 13):
-                return [
-                    x509.load_der_x509_certificate(certificate) for certificate in secure.get_verified_chain()
-                ]
-            chain = secure._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # noqa: SLF001 - public in 3.13
             return [
-                x509.load_pem_x509_certificate(certificate.public_bytes().encode()) for certificate in chain
+                x509.load_der_x509_certificate(certificate) for certificate in secure.get_verified_chain()
             ]

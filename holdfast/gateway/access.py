@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 from sqlalchemy import Engine
 
@@ -25,7 +25,6 @@ from infra.settings import Settings
 from schemas.reasons import QuarantineReason
 
 SIGNATURE_SECONDS: Final = 300
-Checked = TypeVar("Checked")
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +104,9 @@ class Access:
 
         return await self._admit(shop_id, check)
 
-    async def _admit(self, shop_id: str, check: Callable[[Sequence[ShopKey], datetime], Checked]) -> Checked:
+    async def _admit[Checked](
+        self, shop_id: str, check: Callable[[Sequence[ShopKey], datetime], Checked]
+    ) -> Checked:
         cached = self._cached.get(shop_id)
         if cached is not None and time.monotonic() - cached.asked_at < self._settings.key_cache_seconds:
             try:
@@ -128,7 +129,7 @@ class Access:
         return [_Reading(keys.get(shop_id, ()), now, asked_at) for shop_id in shop_ids]
 
 
-def _apply(check: Callable[[Sequence[ShopKey], datetime], Checked], reading: _Reading) -> Checked:
+def _apply[Checked](check: Callable[[Sequence[ShopKey], datetime], Checked], reading: _Reading) -> Checked:
     now = reading.at + timedelta(seconds=time.monotonic() - reading.asked_at)
     return check(
         [shop_key for shop_key in reading.keys if shop_key.not_after is None or now < shop_key.not_after], now

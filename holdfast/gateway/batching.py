@@ -3,13 +3,9 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Generic, TypeVar
-
-Item = TypeVar("Item")
-Outcome = TypeVar("Outcome")
 
 
-class Batcher(Generic[Item, Outcome]):
+class Batcher[Item, Outcome]:
     """
     Calls `run` in a thread of its own, each time with all the items that arrived during the previous call.
 

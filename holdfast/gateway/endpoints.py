@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import timedelta
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 from uuid import uuid4
 
 from msgspec.json import encode
@@ -61,7 +61,6 @@ _SCOPES: Final = {model.TYPE: model.shop_scopes() for model in POSTED.values()}
 # Queries and the feed each have their own threads, so that slow statements delay neither orders nor the feed.
 _QUERY_THREADS: Final = 2
 
-Read = TypeVar("Read")
 # A message's events, and how far each had come before it was published.
 _Submitted = tuple[Sequence[Sent], Sequence[EventProgress]]
 
@@ -235,7 +234,9 @@ class Gateway:
         self._request_rate.count(bearer.shop_id)
         return bearer.shop_id
 
-    async def _read(self, shop_id: ShopId, threads: ThreadPoolExecutor, read: Callable[[], Read]) -> Read:
+    async def _read[Read](
+        self, shop_id: ShopId, threads: ThreadPoolExecutor, read: Callable[[], Read]
+    ) -> Read:
         with self._in_progress.one(shop_id):
             async with asyncio.timeout(DATABASE_SECONDS):
                 return await asyncio.get_running_loop().run_in_executor(threads, read)
@@ -251,7 +252,7 @@ class Gateway:
                         snapshot.connection, asked.shop_id, data.order_id
                     )
                     fields |= details.model_dump(mode="json", exclude_none=True)
-        except (DataError, UnicodeEncodeError):
+        except DataError, UnicodeEncodeError:
             # Every other field is validated; an edited cursor can hold text that PostgreSQL refuses.
             raise invalid(BAD_CURSOR.detail) from None
         event = StoredEvent(

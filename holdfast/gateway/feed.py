@@ -95,7 +95,7 @@ def _read_place(text: str, shop_id: ShopId) -> Place:
         raise problem
     try:
         place = Place(int(cursor.after[1]), UUID(cursor.after[2]), cursor.as_of.astimezone(UTC))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise problem from None
     if place.xact not in _XACT_IDS:
         raise problem

@@ -36,7 +36,7 @@ def add_link_id(body: bytes, token: str) -> bytes:
     body = body.strip()
     try:
         given = json.loads(body.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         given = None
     if not isinstance(given, dict):
         raise invalid("the body must be a JSON object with seller_id and return_url")

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final, Generic, TypeVar
+from typing import Final
 from uuid import UUID
 
 from holdfast.gateway import resources
@@ -19,14 +19,12 @@ from workers.refusals import Refused
 
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
-_Record = TypeVar("_Record")
-
 
 @dataclass(frozen=True, slots=True)
-class ShopList(Generic[_Record]):
+class ShopList[Record]:
     page: type[ListPage]
-    records: Listing[_Record]
-    describe: Callable[[_Record], dict[str, object]]
+    records: Listing[Record]
+    describe: Callable[[Record], dict[str, object]]
 
     def read(self, snapshot: Snapshot, shop_id: ShopId, query: ListQuery) -> ListPage:
         """Return a page; raises `Problem` if the cursor is not one of this list."""
@@ -48,7 +46,7 @@ class ShopList(Generic[_Record]):
             raise problem
         try:
             return cursor.as_of.astimezone(UTC), UUID(cursor.after[1])
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise problem from None
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import DecodeError, Raw
 from msgspec.json import decode, encode
@@ -54,9 +54,6 @@ _NO_PREFIX: Final = (
 )
 
 
-Query = TypeVar("Query", bound=BaseModel)
-
-
 @dataclass(frozen=True, slots=True)
 class Submission:
     """An authentic, valid message, and its events."""
@@ -98,7 +95,7 @@ def prefers_async(request: Request) -> bool:
     return any(preference.partition(";")[0].strip().lower() == RESPOND_ASYNC for preference in preferences)
 
 
-def read_query(request: Request, model: type[Query], **defaults: str) -> Query:
+def read_query[Query: BaseModel](request: Request, model: type[Query], **defaults: str) -> Query:
     """Validate the query parameters; raises `Problem`, which lists the invalid ones."""
     parameters = dict(request.query_params)
     if len(parameters) != len(request.query_params.multi_items()):

@@ -36,7 +36,7 @@ class References:
         """Return the reference that an order's body lacks; None if it has one, or no prefix fits."""
         try:
             order = _ORDER.decode(body)
-        except (DecodeError, RecursionError, UnicodeDecodeError):
+        except DecodeError, RecursionError, UnicodeDecodeError:
             return None
         if order.bank_reference is not None:
             return None

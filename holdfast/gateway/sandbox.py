@@ -71,7 +71,7 @@ async def _read_body(request: Request) -> _Body:
     body = await messages.read_event_data(request)
     try:
         return _Body.model_validate(normalize(_Body, decode(body)))
-    except (DecodeError, UnicodeDecodeError, RecursionError):
+    except DecodeError, UnicodeDecodeError, RecursionError:
         raise invalid("the body must be a JSON object with order_id") from None
     except ValidationError as error:
         raise invalid(describe_invalid(error), list_invalid(error)) from None

@@ -41,7 +41,7 @@ def _stat_fields(pid: int) -> list[str] | None:
     """Return the fields of /proc/<pid>/stat that follow the command's name, or None if there is none."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     # The name is in parentheses and may itself contain parentheses and spaces.
     return stat.rpartition(")")[2].split()

@@ -68,7 +68,7 @@ class Plan:
         write_whole(path, json.dumps(text, indent=1, default=dict) + "\n", mode=0o600)
 
     @classmethod
-    def load(cls, path: Path) -> "Plan":
+    def load(cls, path: Path) -> Plan:
         match read_json_object(path):
             case {
                 "commands": dict(commands),

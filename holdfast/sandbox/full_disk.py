@@ -43,7 +43,7 @@ def guard_servers(folder: Path, stopping: threading.Event, say: Callable[[str], 
 
             try:
                 start_services(services_in(folder, broker=broker, database=database))
-            except (LocalServiceError, OSError):
+            except LocalServiceError, OSError:
                 say("servers_not_started")
                 stopping.wait(_AGAIN_SECONDS)
             else:

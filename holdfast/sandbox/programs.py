@@ -334,7 +334,7 @@ def _postgres_version(folder: Path) -> tuple[int, ...]:
     """Ask the server for its major version; empty if it does not run, as in a package of client programs."""
     try:
         printed = subprocess.check_output([folder / "postgres", "--version"], text=True)  # noqa: S603 - no shell
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ()
     return _numbers(printed.partition(") ")[2])[:1]
 

@@ -94,7 +94,7 @@ def _route(path: str, endpoint: Endpoint, method: str) -> Route:
     async def refusing_bad_parameters(request: Request) -> Response:
         try:
             return await endpoint(request)
-        except (BadCursor, DataError):
+        except BadCursor, DataError:
             return invalid("a parameter is not valid").response()
 
     return _ROUTES.route(path, refusing_bad_parameters, method)

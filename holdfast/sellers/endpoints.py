@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from sqlalchemy import Connection, Engine
@@ -28,8 +28,6 @@ from infra.postgres.polling import poll
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings
 from workers.payout.links.store import LiveLink, find_live_link
-
-Result = TypeVar("Result")
 
 READS_PER_MINUTE: Final = 600
 SENDS_PER_MINUTE: Final = 60
@@ -127,6 +125,6 @@ class SellerPage:
         raise unauthorized("the link is unknown or has expired")
 
 
-async def _in_thread(threads: ThreadPoolExecutor, read: Callable[[], Result]) -> Result:
+async def _in_thread[Result](threads: ThreadPoolExecutor, read: Callable[[], Result]) -> Result:
     async with asyncio.timeout(DATABASE_SECONDS):
         return await asyncio.get_running_loop().run_in_executor(threads, read)

@@ -66,7 +66,7 @@ def read_request(body: bytes, seller_id: SellerId) -> Event:
     """Return the event that a body asks for, always about the link's seller; raises `Problem`."""
     try:
         asked = decode(body, type=_Body)
-    except (DecodeError, RecursionError, UnicodeError):
+    except DecodeError, RecursionError, UnicodeError:
         raise invalid("the body must be JSON with `type`, `data` and an `id` of the page") from None
     fields = FIELDS.get(asked.type)
     if fields is None:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 from sqlalchemy import (
     Connection,
@@ -165,7 +165,7 @@ def find_frozen_orders(connection: Connection, link: LiveLink) -> FrozenOrders:
     return FrozenOrders([row.order_id for row in rows], more=total - len(rows))
 
 
-def _select_withdrawals(link: LiveLink) -> Select[Any]:
+def _select_withdrawals(link: LiveLink) -> Select[*tuple[Any, ...]]:
     """Select withdrawals; `missing_minor` is what a returned one lacks, and nobody has made good."""
     w = withdrawals.c
     d = destinations.c
@@ -248,7 +248,7 @@ def find_last_paid_account(connection: Connection, link: LiveLink, currency: str
         .where(w.shop_id == link.shop_id, w.seller_id == link.seller_id, w.currency == currency)
         .where(w.reserved_at.is_not(None), t.state == TransferState.SETTLED.value)
     )
-    return connection.scalar(query.order_by(w.reserved_at.desc()).limit(1))
+    return cast("str | None", connection.scalar(query.order_by(w.reserved_at.desc()).limit(1)))
 
 
 class Stops(NamedTuple):

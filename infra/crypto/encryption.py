@@ -114,7 +114,7 @@ def _associated_data(prefix: bytes, context: str) -> bytes:
 def _decode_key(text: str) -> bytes:
     try:
         key = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise BadEncryptionKey("an encryption key must be standard base64") from None
     if len(key) != _KEY_BYTES:
         raise BadEncryptionKey(f"an encryption key has {_KEY_BYTES} bytes, this has {len(key)}")

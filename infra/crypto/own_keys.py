@@ -50,7 +50,7 @@ class OwnKey:
         return json.dumps(dict(self.private_jwk), sort_keys=True, separators=(",", ":")).encode("ascii")
 
     @classmethod
-    def from_bytes(cls, raw: bytes) -> "OwnKey":
+    def from_bytes(cls, raw: bytes) -> OwnKey:
         """Parse a key pair that `to_bytes` serialised.
 
         Raises:

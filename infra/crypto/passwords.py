@@ -124,7 +124,7 @@ class Passwords:
             return self._hasher.verify(argon2_hash, secret)
         except VerifyMismatchError:
             return False
-        except (VerificationError, InvalidHashError):
+        except VerificationError, InvalidHashError:
             raise StoredHashUnusable("a stored password hash is damaged") from None
 
     def _split(self, stored: str) -> tuple[str | None, str]:
@@ -140,7 +140,7 @@ class Passwords:
             raise StoredHashUnusable("a stored password hash is not argon2id")
         try:
             parameters = extract_parameters(argon2_hash)
-        except (InvalidHashError, ValueError):
+        except InvalidHashError, ValueError:
             raise StoredHashUnusable("a stored password hash is damaged") from None
         if (
             parameters.memory_cost > _MAX_MEMORY_KIB

@@ -52,7 +52,7 @@ def parse_peppers(text: str) -> Peppers:
             raise BadPeppers(f"version {int(version)} appears twice")
         try:
             secrets[int(version)] = base64.b64decode(encoded, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise BadPeppers(f"version {int(version)} must be standard base64") from None
     return Peppers(str(max(secrets)), {str(version): secret for version, secret in secrets.items()})
 

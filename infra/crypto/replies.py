@@ -19,6 +19,6 @@ def is_reply_key(reply_key: str) -> bool:
     """Whether this is an X25519 public key to which an answer can be encrypted."""
     try:
         seal_reply(reply_key, {})
-    except (CryptoError, ValueError):
+    except CryptoError, ValueError:
         return False
     return True

@@ -68,7 +68,7 @@ class Opener:
         try:
             opened = jwe.decrypt_compact(token, key, algorithms=[ALGORITHM, ENCRYPTION])
         # The exception depends on where a hostile token fails: joserfc asserts, OpenSSL raises ValueError.
-        except (JoseError, ValueError, TypeError, KeyError, AssertionError):
+        except JoseError, ValueError, TypeError, KeyError, AssertionError:
             raise SealedRefused("cannot be decrypted with the key that it names") from None
         if opened.plaintext is None:
             raise SealedRefused("has no plaintext")
@@ -110,7 +110,7 @@ def _validate(token: str) -> str:
         raise SealedRefused("the header is too long")
     try:
         header = json.loads(decode_base64url(header_part), object_pairs_hook=_without_repeats)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise SealedRefused("not a compact JWE") from None
     if not isinstance(header, dict):
         raise SealedRefused("the header is not a JSON object")

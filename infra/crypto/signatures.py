@@ -198,7 +198,7 @@ class Signer:
         self._private_keys = tuple(private_keys)
 
     @classmethod
-    def from_jwks(cls, private_jwks: Sequence[Mapping[str, str]]) -> "Signer":
+    def from_jwks(cls, private_jwks: Sequence[Mapping[str, str]]) -> Signer:
         """
         Build a signer from private Ed25519 JWKs; signatures are in the same order.
 

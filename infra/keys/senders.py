@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import groupby
-from typing import Any, Generic, Literal, TypedDict, TypeVar
+from typing import Any, Literal, TypedDict
 from uuid import UUID
 
 from sqlalchemy import Connection, Engine, text
@@ -45,8 +45,6 @@ MAX_USABLE_KEYS = 8
 SIGNED_AFTER_EXPIRY = timedelta(minutes=5)
 _SHOP_SCOPES = frozenset({"orders", "sellers", "compliance"})
 
-ValueT = TypeVar("ValueT")
-
 
 class TooManyKeys(Exception):
     """The sender already has the maximum number of active keys."""
@@ -64,7 +62,7 @@ class SenderRecord:
     expired: tuple[tuple[VerifyingKey, datetime], ...] = ()
 
 
-class _Kept(Generic[ValueT]):
+class _Kept[ValueT]:
     """A single cached value that is rebuilt when it expires."""
 
     def __init__(self, seconds: float) -> None:

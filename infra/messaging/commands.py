@@ -1,6 +1,6 @@
 """Internal commands: JSON messages on Holdfast's own queues that carry the ids of committed rows."""
 
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
@@ -16,10 +16,7 @@ class Command(BaseModel):
     NAME: ClassVar[str]
 
 
-CommandT = TypeVar("CommandT", bound=Command)
-
-
-def decode_command(kind: type[CommandT], body: bytes) -> CommandT:
+def decode_command[CommandT: Command](kind: type[CommandT], body: bytes) -> CommandT:
     """
     Read a command's JSON.
 

@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import cache
-from typing import TypeVar
 
 from msgspec import Struct, field, structs
 from prometheus_client import Histogram
@@ -95,9 +94,6 @@ def _check_route(delivery: Delivery, type_: str) -> Refusal | None:
     return None
 
 
-_Data = TypeVar("_Data")
-
-
 class InboundEvent(Struct, frozen=True, gc=False):
     """
     One authentic event.
@@ -122,7 +118,7 @@ class InboundEvent(Struct, frozen=True, gc=False):
         """The id of the sending shop, for an event type that only shops send."""
         return ShopId(self.sender_id)
 
-    def data_as(self, model: type[_Data]) -> _Data:
+    def data_as[Data](self, model: type[Data]) -> Data:
         """Return the data of an event whose type the caller knows."""
         if not isinstance(self.data, model):
             raise TypeError(f"{self.envelope.type} is not {model.__name__}")
@@ -208,8 +204,8 @@ class Ingress:
         return [] if isinstance(verdict, Refusal) else verdict
 
     def _verify_each(
-        self, read: "Sequence[tuple[Delivery, ReadMessage | Refusal]]", batch: _Batch
-    ) -> "list[list[InboundEvent] | Refusal]":
+        self, read: Sequence[tuple[Delivery, ReadMessage | Refusal]], batch: _Batch
+    ) -> list[list[InboundEvent] | Refusal]:
         # One batched lookup, so any number of forged sender names costs one query.
         senders = self._keys.senders(
             {message.sender for _, message in read if isinstance(message, ReadMessage)}
@@ -241,11 +237,11 @@ class Ingress:
 
     def _verify_again(
         self,
-        read: "Sequence[tuple[Delivery, ReadMessage | Refusal]]",
-        verdicts: "list[list[InboundEvent] | Refusal]",
+        read: Sequence[tuple[Delivery, ReadMessage | Refusal]],
+        verdicts: list[list[InboundEvent] | Refusal],
         senders: Mapping[tuple[str, str], SenderRecord],
         batch: _Batch,
-    ) -> "list[list[InboundEvent] | Refusal]":
+    ) -> list[list[InboundEvent] | Refusal]:
         """
         Re-verify messages that no cached key matches, against the keys registered when they arrived.
 

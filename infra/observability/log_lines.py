@@ -139,7 +139,7 @@ def write_exit_message(message: str) -> None:
 def _descriptor_of(stream: TextIO | None) -> int | None:
     try:
         return stream.fileno() if stream is not None else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

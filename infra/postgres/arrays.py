@@ -168,7 +168,7 @@ def array_of(values: Sequence[object]) -> str | UuidArray | ByteaArray:
 def _time_array(values: Sequence[datetime | None]) -> str:
     try:
         in_utc = _UTC_ZONES.issuperset(map(_ZONE_OF, values))
-    except (AttributeError, TypeError):  # a value is None, or a time zone cannot be looked up
+    except AttributeError, TypeError:  # a value is None, or a time zone cannot be looked up
         in_utc = False
     if in_utc:
         # Ten times faster than `isoformat`. UTC only: another zone's offset would lose its seconds.

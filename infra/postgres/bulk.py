@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import astuple
@@ -12,8 +12,6 @@ from sqlalchemy.dialects import postgresql
 from sqlalchemy.dialects.postgresql import ARRAY, JSON
 
 from infra.postgres.arrays import array_of, json_array, uuid_array_of_bytes
-
-Row = TypeVar("Row")
 
 _DIALECT = postgresql.dialect()  # type: ignore[no-untyped-call]  # SQLAlchemy ships it untyped
 
@@ -111,7 +109,7 @@ def insert_unless_known(
     return []
 
 
-def sorted_by(rows: Iterable[Row], *key: str) -> list[Row]:
+def sorted_by[Row](rows: Iterable[Row], *key: str) -> list[Row]:
     """Sort rows by these fields. One stable sort per field takes half as long as one sort of tuples."""
     ordered = list(rows)
     for name in reversed(key):

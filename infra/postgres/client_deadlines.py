@@ -18,7 +18,7 @@ import time
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import psycopg
 from psycopg import errors
@@ -28,8 +28,6 @@ from psycopg.pq import TransactionStatus
 
 from infra.observability.log_lines import write_exit_message
 from infra.postgres.connection_parameters import parameters_of
-
-Result = TypeVar("Result")
 
 # How long the server gets to report its own statement time-out.
 MARGIN_SECONDS = 10.0
@@ -43,7 +41,7 @@ _INTERVAL_SECONDS = 0.1
 OLDEST_VERSION = "3.3.6"
 FIRST_UNTRIED_VERSION = "3.4"
 
-_open: "weakref.WeakSet[BoundedConnection]" = weakref.WeakSet()
+_open: weakref.WeakSet[BoundedConnection] = weakref.WeakSet()
 _open_lock = threading.Lock()
 
 
@@ -87,7 +85,7 @@ class BoundedConnection(psycopg.Connection[Any]):
             _open.add(connection)
         return connection
 
-    def wait(
+    def wait[Result](
         self, gen: PQGen[Result], interval: float = _INTERVAL_SECONDS, timeout: float | None = None
     ) -> Result:
         """
@@ -142,7 +140,7 @@ class BoundedConnection(psycopg.Connection[Any]):
         else:
             super().rollback()
 
-    def _wait_while_it_lives(self, gen: PQGen[Result], *, at_most: float) -> Result:
+    def _wait_while_it_lives[Result](self, gen: PQGen[Result], *, at_most: float) -> Result:
         began = time.monotonic()
         self._waits_at_most = at_most + _ALIVE_SECONDS
         self._waits_since = began

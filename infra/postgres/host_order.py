@@ -7,13 +7,11 @@ answers, so each new session would wait for `connect_timeout` before it reaches 
 
 import time
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 
 from infra.database_hosts import Host, hosts_of
-
-Session = TypeVar("Session", bound=psycopg.Connection[Any])
 
 # After this time the URL's order applies again: it may list the nearest replica first.
 PREFERRED_SECONDS: Final = 60.0
@@ -25,7 +23,9 @@ class HostOrder:
     def __init__(self) -> None:
         self._preferred: tuple[Host | None, float] = (None, 0.0)
 
-    def connect(self, options: dict[str, Any], open_session: Callable[[dict[str, Any]], Session]) -> Session:
+    def connect[Session: psycopg.Connection[Any]](
+        self, options: dict[str, Any], open_session: Callable[[dict[str, Any]], Session]
+    ) -> Session:
         """Open a session, trying the preferred host first; `target_session_attrs` still picks among all."""
         hosts = hosts_of(options)
         if len(hosts) == 1:

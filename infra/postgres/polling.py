@@ -3,15 +3,13 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlalchemy import Connection, Engine
 from sqlalchemy.engine.interfaces import DBAPIConnection
 from sqlalchemy.exc import DBAPIError
 
 from infra.postgres.client_deadlines import PING_SECONDS, BoundedConnection
-
-Result = TypeVar("Result")
 
 _skips_ping = ContextVar("skips_ping", default=False)
 
@@ -26,7 +24,7 @@ def allow_polling(engine: Engine) -> None:
     engine.dialect.do_ping = ping_unless_polling  # type: ignore[method-assign]
 
 
-def poll(engine: Engine, run: Callable[[Connection], Result]) -> Result:
+def poll[Result](engine: Engine, run: Callable[[Connection], Result]) -> Result:
     """
     Call `run` in autocommit mode. It must be quick and safe to repeat, and must not wait for a commit.
 

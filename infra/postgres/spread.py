@@ -5,15 +5,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from queue import SimpleQueue
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 from sqlalchemy import Connection, text
 
 from infra.postgres.client_deadlines import PING_SECONDS
 from infra.postgres.engine import lift_time_outs
-
-Read = TypeVar("Read")
 
 _ASK_SECONDS: Final = 0.2
 _WAIT_FOR_OTHERS: Final = text("SET LOCAL idle_in_transaction_session_timeout = 0")
@@ -31,12 +29,12 @@ class Spread:
             self._free.put(connection)
         self._begun: list[Future[Any]] = []
 
-    def submit(self, task: Callable[[Connection], Read]) -> Future[Read]:
+    def submit[Read](self, task: Callable[[Connection], Read]) -> Future[Read]:
         future = self._pool.submit(self._execute, task)
         self._begun.append(future)
         return future
 
-    def map(self, tasks: Iterable[Callable[[Connection], Read]]) -> list[Read]:
+    def map[Read](self, tasks: Iterable[Callable[[Connection], Read]]) -> list[Read]:
         """Submit the tasks in order and return their results."""
         futures = [self.submit(task) for task in tasks]
         return [future.result() for future in futures]
@@ -52,7 +50,7 @@ class Spread:
                         driver.cancel_safe(timeout=PING_SECONDS)
             time.sleep(_ASK_SECONDS)
 
-    def _execute(self, task: Callable[[Connection], Read]) -> Read:
+    def _execute[Read](self, task: Callable[[Connection], Read]) -> Read:
         connection = self._free.get()
         try:
             return task(connection)

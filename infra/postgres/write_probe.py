@@ -49,7 +49,7 @@ def write_and_roll_back(connection: Connection) -> None:
 class _Watchdog:
     """Cancels a statement that takes too long, and records that it did."""
 
-    connection: "psycopg.Connection[tuple[object, ...]]"
+    connection: psycopg.Connection[tuple[object, ...]]
     lost: bool = False
 
     def lose(self) -> None:

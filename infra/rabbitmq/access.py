@@ -94,7 +94,7 @@ class BrokerUser:
     # The user's management API tags, if any.
     tags: str = ""
 
-    def of_installation(self, schema: str) -> "BrokerUser":
+    def of_installation(self, schema: str) -> BrokerUser:
         """Return this user as named for an installation: outside `public`, the schema's name is appended.
 
         Users belong to the whole broker, so installations that share one need different names.

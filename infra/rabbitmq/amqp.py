@@ -5,7 +5,6 @@ import socket
 import struct
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pika
@@ -58,19 +57,19 @@ class GuardedProperties(pika.spec.BasicProperties):
     """
     Message properties that survive any header value.
 
-    The broker passes header values through, and pika decodes them in its read loop. A timestamp in
-    milliseconds, a NaN or a table nested 20,000 deep raises there and closes the connection, and the message
-    comes back to break the next one. Such a value is kept as raw bytes, and the other properties are intact.
+    The broker passes header values through, and pika decodes them in its read loop. A table that is nested
+    more than 32 deep raises there and closes the connection, and the message comes back to break the next
+    one. Such a value is kept as raw bytes, and the other properties are intact.
 
     If the table itself is malformed, the properties become empty, with the raw bytes in one header.
     """
 
-    def decode(self, encoded: bytes, offset: int = 0) -> Any:  # noqa: ANN401 - pika.spec is untyped
+    def decode(self, encoded: bytes, offset: int = 0) -> pika.spec.BasicProperties:
         # Whatever is raised, it must not reach the read loop.
         with suppress(Exception):
-            return super().decode(encoded, offset)  # type: ignore[no-untyped-call]
+            return super().decode(encoded, offset)
         with suppress(Exception):
-            return super().decode(_with_decodable_headers(encoded[offset:]))  # type: ignore[no-untyped-call]
+            return super().decode(_with_decodable_headers(encoded[offset:]))
         evidence = bytes(encoded[: MAX_HEADER_BYTES // 2])
         self.__init__(headers={UNDECODABLE_PROPERTIES_HEADER: evidence})  # type: ignore[misc]
         return self
@@ -100,8 +99,10 @@ def _with_decodable_headers(encoded: bytes) -> bytes:
 
 
 def _decodable(field: bytes) -> bytes:
+    # Within a table, because the headers' own counts towards pika's limit on nesting.
+    entry = b"\x01h" + field
     try:
-        pika.data.decode_value(field, 0)
+        pika.data.decode_table(_LENGTH.pack(len(entry)) + entry, 0)
     except Exception:  # noqa: BLE001 - pika raises whatever its conversions raise
         return b"x" + _LENGTH.pack(len(field)) + field
     return field

@@ -92,7 +92,7 @@ class Batch:
 class Releasing(Protocol):
     """The consumer's interface for taking back a batch that is finished or paused."""
 
-    def release(self, message: "BatchMessage") -> None: ...
+    def release(self, message: BatchMessage) -> None: ...
 
 
 class BatchMessage(MessageProxy):

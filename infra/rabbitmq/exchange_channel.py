@@ -22,7 +22,6 @@ import pika
 import pika.exceptions
 import structlog
 from pika.channel import Channel
-from pika.connection import Connection
 from pika.frame import Method
 from pika.spec import Basic
 
@@ -37,7 +36,7 @@ RECHECK_SECONDS = 5.0
 MAX_CLOSED = 1_000
 
 # AMQP's reply codes are HTTP's.
-_OUTCOMES = {
+_OUTCOMES: dict[int, PublishOutcome] = {
     HTTPStatus.NOT_FOUND: PublishOutcome.MISSING,
     HTTPStatus.FORBIDDEN: PublishOutcome.FORBIDDEN,
 }
@@ -192,13 +191,13 @@ class ExchangeChannel:
 
     def __init__(
         self,
-        connection: Connection,
+        connection: pika.SelectConnection,
         place: Place,
         *,
         closed: ClosedExchanges,
         may_send: Callable[[], bool],
-        on_capacity: "Callable[[ExchangeChannel], None]",
-        on_end: "Callable[[ExchangeChannel, BaseException], None]",
+        on_capacity: Callable[[ExchangeChannel], None],
+        on_end: Callable[[ExchangeChannel, BaseException], None],
     ) -> None:
         self.place = place
         self._connection = connection
@@ -352,7 +351,7 @@ class ExchangeChannel:
                 entry.returned = True
                 return
 
-    def _on_confirm(self, frame: "Method[Basic.Ack | Basic.Nack]") -> None:
+    def _on_confirm(self, frame: Method[Basic.Ack | Basic.Nack]) -> None:
         method = frame.method
         refused = isinstance(method, pika.spec.Basic.Nack)
         last = method.delivery_tag

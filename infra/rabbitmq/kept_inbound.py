@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, cast
 
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
@@ -123,7 +123,7 @@ class KeptReader:
         age_seconds = wanted_seconds * _AGE_STEP ** _AGE_STEPS[covered - 1] if covered else 0.0
         return Coverage(age_seconds, is_truncated=oldest > 0)
 
-    def _find_offset(self, start: "str | datetime") -> int:
+    def _find_offset(self, start: str | datetime) -> int:
         with self._channel() as channel:
             for _, properties, _ in self._deliver(channel, start, prefetch=1):
                 return int(properties.headers[_OFFSET])
@@ -159,7 +159,7 @@ class KeptReader:
         raise StreamSilent(self._stream)
 
     def _deliver(
-        self, channel: BlockingChannel, start: "int | str | datetime", *, prefetch: int = _PREFETCH
+        self, channel: BlockingChannel, start: int | str | datetime, *, prefetch: int = _PREFETCH
     ) -> Iterator[tuple[Any, Any, bytes]]:
         """Yield deliveries from `start` on; stop after `_ANSWER_SECONDS` without one."""
         channel.basic_qos(prefetch_count=prefetch)
@@ -169,8 +169,9 @@ class KeptReader:
             if method is None or body is None:
                 return
             # Each acknowledgement waits for the socket, and then for the GIL in a busy process.
-            if method.delivery_tag % max(prefetch // 2, 1) == 0:
-                channel.basic_ack(method.delivery_tag, multiple=True)
+            tag = cast("int", method.delivery_tag)
+            if tag % max(prefetch // 2, 1) == 0:
+                channel.basic_ack(tag, multiple=True)
             yield method, properties, body
 
     @contextmanager

@@ -107,7 +107,7 @@ class ManagementApi:
         if answer.status_code == HTTPStatus.SERVICE_UNAVAILABLE:
             try:
                 found: list[dict[str, Any]] = answer.json()["alarms"]
-            except (ValueError, KeyError):
+            except ValueError, KeyError:
                 return None
             return found
         return [] if answer.status_code == HTTPStatus.OK else None

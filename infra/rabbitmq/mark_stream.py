@@ -6,7 +6,7 @@ held by one relay alone, and relays see each other's marks.
 
 import uuid
 from contextlib import suppress
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 import pika
 import pika.exceptions
@@ -154,8 +154,8 @@ class MarkStream:
     def _take(
         self, channel: BlockingChannel, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
     ) -> None:
-        channel.basic_ack(method.delivery_tag)
-        self._delivered.append((properties.type or "", body))
+        channel.basic_ack(cast("int", method.delivery_tag))
+        self._delivered.append((str(properties.type or ""), body))
 
 
 def _describe(error: BaseException) -> str:

@@ -21,8 +21,8 @@ from pika.channel import Channel, ContentFrameAssembler
 
 from schemas.envelope import MAX_BODY_BYTES, OVERSIZED_HEAD_BYTES, truncated_body
 
-OLDEST_VERSION: Final = "1.4.4"
-FIRST_UNTRIED_VERSION: Final = "1.5"
+OLDEST_VERSION: Final = "1.5.2"
+FIRST_UNTRIED_VERSION: Final = "1.6"
 
 # Raised while connecting; neither is an AMQPError.
 ConnectorError: Final = AMQPConnectorException
@@ -97,7 +97,7 @@ class _TruncatingAssembler(ContentFrameAssembler):
 
     def _handle_body_frame(
         self, body_frame: pika.frame.Body
-    ) -> tuple["pika.frame.Method[Any]", pika.frame.Header, bytes] | None:
+    ) -> tuple[pika.frame.Method[Any], pika.frame.Header, bytes] | None:
         header = self._header_frame
         if header is None or header.body_size <= MAX_BODY_BYTES:
             return super()._handle_body_frame(body_frame)

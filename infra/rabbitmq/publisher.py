@@ -319,7 +319,7 @@ class _PublishingSession:
         self._stopped = True
         self._connection.ioloop.stop()
 
-    def _on_blocked(self, _connection: Connection, frame: "Method[pika.spec.Connection.Blocked]") -> None:
+    def _on_blocked(self, _connection: Connection, frame: Method[pika.spec.Connection.Blocked]) -> None:
         # The broker is low on memory or disk and stops reading from this connection until it unblocks it.
         self.blocked_because = str(frame.method.reason)
         self.ready = False

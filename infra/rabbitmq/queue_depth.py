@@ -63,7 +63,7 @@ def look_at_queues(
             channel = connection.channel()
             yield Missing(name) if error.reply_code == NOT_FOUND else NotAllowed(name, error.reply_text)
         else:
-            yield Seen(name, method.message_count, method.consumer_count)
+            yield Seen(name, method.message_count or 0, method.consumer_count or 0)
 
 
 class QueueDepth:

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 from uuid import uuid4
 
 import pika
@@ -429,7 +429,7 @@ class Session:
     # --- what pika calls back -------------------------------------------------
 
     def _on_open(self, connection: Connection) -> None:
-        connection.read_much_at_once()
+        self._connection.read_much_at_once()
         connection.channel(on_open_callback=self._on_channel_open)
 
     def _on_channel_open(self, channel: Channel) -> None:
@@ -509,7 +509,7 @@ class Session:
         properties: pika.BasicProperties,
         body: bytes,
     ) -> None:
-        tag = method.delivery_tag
+        tag = cast("int", method.delivery_tag)
         headers = properties.headers or {}
         self._last_tag = tag
         self._has_news = True
@@ -520,8 +520,8 @@ class Session:
             return
         delivery = delivery_from_wire(
             self._queue_name,
-            method.exchange,
-            method.routing_key,
+            cast("str", method.exchange),
+            cast("str", method.routing_key),
             body,
             content_type=properties.content_type,
             type_=properties.type,

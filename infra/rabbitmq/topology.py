@@ -127,7 +127,7 @@ class KeptInbound:
     max_bytes: int = 4 << 30
 
     @property
-    def queue(self) -> "Queue":
+    def queue(self) -> Queue:
         """The stream's definition. Its name contains its limits, so other limits give another stream."""
         return Queue(
             f"{KEPT_PREFIX}{self.age_seconds}s.{self.max_bytes}",

@@ -174,7 +174,7 @@ class Cable:
             self.cuts["after COMMIT" if is_delivered else "within COMMIT"] += 1
             return is_delivered
 
-    def forget(self, link: "_Link") -> None:
+    def forget(self, link: _Link) -> None:
         with self._lock:
             self._links.discard(link)
 

@@ -262,5 +262,5 @@ def event_ids_of(body: bytes, headers: Any) -> set[str]:
     try:
         emitted = json.loads(body)
         return {str(event["id"]) for event in (emitted if isinstance(emitted, list) else [emitted])}
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return {str(headers["webhook-id"])} if "webhook-id" in headers else set()

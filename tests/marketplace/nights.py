@@ -64,7 +64,7 @@ class Nights:
         midnights = [(midnight.at, midnight.last_statement) for midnight in self.midnights]
         if midnights:
             with world.holdfast.stretched(world.started_at, midnights) as days:
-                await asyncio.gather(*map(self._check, self.midnights, days))
+                await asyncio.gather(*map(self._check, self.midnights, days, strict=True))
                 await self._close_months(days)
 
     async def _close_months(self, days):

@@ -113,7 +113,7 @@ class World:
         self._say(f"{len(shops)} shops are trading")
         self.play(self.company.owner, self.quiet.work())
         self.play(self.company.owner, self.accountant.work())
-        await asyncio.gather(*map(self._trade, shops, plan.shops))
+        await asyncio.gather(*map(self._trade, shops, plan.shops, strict=True))
         self.is_trading = False
         await self._finish_stories()
         for shop, shop_plan in zip(shops, plan.shops, strict=True):

@@ -87,7 +87,7 @@ def start_process(
     *,
     sabotage: str | None = None,
     die_at: Iterable[str] = (),
-    launcher: "Launcher | None" = None,
+    launcher: Launcher | None = None,
 ) -> Child:
     """
     Start a process, which exits no later than this one.

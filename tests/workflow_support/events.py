@@ -83,7 +83,7 @@ def _signed(envelope: Envelope) -> SignedMessage | None:
     event = {"specversion": "1.0", "id": envelope.id, "source": envelope.source, "type": envelope.type}
     try:
         body = json.dumps(event | {"data": envelope.data}, allow_nan=False).encode()
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None
     timestamp = int(time.time())
     headers = sign_v1a(key, envelope.id, timestamp, body)

@@ -60,7 +60,7 @@ class Member(PrivatePostgres):
         """The timeline that a primary writes; each promotion begins another."""
         return int(self.run("SELECT pg_walfile_name(pg_current_wal_lsn())")[:8], 16)
 
-    def set_up_as_standby_of(self, primary: "Member") -> None:
+    def set_up_as_standby_of(self, primary: Member) -> None:
         """Throw all data away and take a base backup of a primary, to follow it from the next start."""
         self.folder.mkdir(parents=True, exist_ok=True)
         choose_ports(self._ports, ["server"])
@@ -79,7 +79,7 @@ class Member(PrivatePostgres):
             f"--pgdata={self._data}",
         )
 
-    def follow_on_next_start(self, primary: "Member") -> None:
+    def follow_on_next_start(self, primary: Member) -> None:
         """Have this stopped server start as a standby with the data that it has."""
         (self._data / "standby.signal").touch()
         self._give_to_server(self._data / "standby.signal")
@@ -115,7 +115,7 @@ class PostgresPair:
         self._synchronous = synchronous
 
     @contextmanager
-    def running(self) -> Iterator["PostgresPair"]:
+    def running(self) -> Iterator[PostgresPair]:
         try:
             self.start()
             yield self

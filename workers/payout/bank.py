@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Literal, Protocol, TypeVar
+from typing import Literal, Protocol
 from urllib.parse import quote
 
 import httpx
@@ -132,9 +132,6 @@ class _Returns(_Answer):
 class _Health(_Answer):
     last_login_at: AwareDatetime | None = None
     failing: dict[str, str] = Field(default_factory=dict)
-
-
-_AnswerT = TypeVar("_AnswerT", bound=_Answer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -356,7 +353,7 @@ def _clean(text: str, *, without: Iterable[str] = ()) -> str:
     return _ACCOUNT.sub(_LEFT_OUT, " ".join(line.split()))[:_MAX_DETAIL_CHARACTERS]
 
 
-def _parse(kind: type[_AnswerT], body: bytes) -> _AnswerT | None:
+def _parse[AnswerT: _Answer](kind: type[AnswerT], body: bytes) -> AnswerT | None:
     try:
         return kind.model_validate_json(body)
     except ValidationError:

@@ -226,7 +226,7 @@ def resume_payouts_when_safe(engine: Engine, bank: ListingBank, stopping: thread
     while not stopping.wait(_LOOK_SECONDS):
         try:
             needs_review = resolve_recovered_losses(engine, bank)
-        except (SQLAlchemyError, BankUnavailable):
+        except SQLAlchemyError, BankUnavailable:
             # Other components report the outage.
             continue
         if needs_review:

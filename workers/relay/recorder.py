@@ -1,6 +1,7 @@
 """Store quarantined messages, dead letters and orphans in the database, then acknowledge them."""
 
 import base64
+import math
 import sys
 from collections import Counter
 from collections.abc import Sequence
@@ -118,7 +119,9 @@ def _kind(queue_name: str) -> Kind:
 
 def _json_value(value: object) -> Any:  # noqa: ANN401 - any JSON value
     """Convert an untrusted header value of any AMQP type to readable JSON."""
-    if value is None or isinstance(value, bool | int | float | str):
+    if value is None or isinstance(value, bool | int | str):
+        return value
+    if isinstance(value, float) and math.isfinite(value):
         return value
     if isinstance(value, bytes | bytearray):
         return {"base64": base64.b64encode(bytes(value)).decode()}

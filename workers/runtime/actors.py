@@ -8,18 +8,13 @@ pika, because operator commands import handlers too.
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Concatenate, Generic, ParamSpec, Protocol, TypeVar
+from typing import Concatenate, Protocol
 
 from infra.messaging.commands import Command
 
-Context = TypeVar("Context")
-Message = TypeVar("Message")
-Options = ParamSpec("Options")
-Result = TypeVar("Result")
-
 
 @dataclass(slots=True)
-class BatchActor(Generic[Context, Message, Options, Result]):
+class BatchActor[Context, Message, **Options, Result]:
     """A handler with its queue and message type. Calling the actor calls the handler, as in Dramatiq."""
 
     fn: Callable[Concatenate[Context, Sequence[Message], Options], Result]
@@ -35,13 +30,13 @@ class BatchActor(Generic[Context, Message, Options, Result]):
         return self.fn(context, messages, *args, **kwargs)
 
 
-class _Decorator(Protocol[Message]):
-    def __call__(
+class _Decorator[Message](Protocol):
+    def __call__[Context, **Options, Result](
         self, fn: Callable[Concatenate[Context, Sequence[Message], Options], Result], /
     ) -> BatchActor[Context, Message, Options, Result]: ...
 
 
-def batch_actor(
+def batch_actor[Message](
     *,
     queue: str,
     message: type[Message],
@@ -64,7 +59,7 @@ def batch_actor(
         low_priority: see `HoldfastBroker.declare_batch_actor`.
     """
 
-    def decorate(
+    def decorate[Context, **Options, Result](
         fn: Callable[Concatenate[Context, Sequence[Message], Options], Result], /
     ) -> BatchActor[Context, Message, Options, Result]:
         default = message.NAME if issubclass(message, Command) else fn.__name__

@@ -46,7 +46,7 @@ from infra.startup import WrongDeployment, refusing_wrong_database, retry_start
 from schemas.reasons import QuarantineReason
 from workers.ordering.handlers import AWAITED_QUEUES, Deferral, leave_out_answered
 from workers.ordering.messages import earliest_arrivals, keep_deferred, keep_failed, keep_pending
-from workers.runtime.actors import BatchActor, Context, Options
+from workers.runtime.actors import BatchActor
 from workers.runtime.database_watch import DatabaseWatch, overdue, watch_clock
 from workers.runtime.failures import classify_failure, describe_failure, wait_for_database
 from workers.runtime.log_context import command_ids, event_ids
@@ -83,11 +83,11 @@ class WorkerProcess:
     ingress: Ingress
     broker: HoldfastBroker
     clock: DatabaseClock
-    tracing: "Tracing | None" = None
+    tracing: Tracing | None = None
     needs: list[Check] = field(default_factory=list)
     beside: list[threading.Thread] = field(default_factory=list)
 
-    def declare(
+    def declare[Context, **Options](
         self,
         actor: BatchActor[Context, Any, Options, Any],
         context: Context,
@@ -241,7 +241,7 @@ def _open(runner: Runner) -> WorkerProcess:
     return assemble(settings, engine, publisher, tracing=tracing)
 
 
-def _start_tracing(engine: Engine, name: str) -> "Tracing":
+def _start_tracing(engine: Engine, name: str) -> Tracing:
     try:
         from workers.runtime.tracing import start_tracing  # noqa: PLC0415 - costs nothing while it is off
     except ModuleNotFoundError as error:
@@ -343,7 +343,7 @@ def must_have_own_login(connection: Connection, process: str) -> None:
 
 
 def assemble(
-    settings: Settings, engine: Engine, publisher: Publisher, *, tracing: "Tracing | None" = None
+    settings: Settings, engine: Engine, publisher: Publisher, *, tracing: Tracing | None = None
 ) -> WorkerProcess:
     """Assemble the parts of one process; nothing connects before it is used."""
     vault = open_vault(settings)

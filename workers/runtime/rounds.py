@@ -2,11 +2,8 @@
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from itertools import chain, groupby
-from typing import TypeVar
 
 from infra.messaging.ingress import InboundEvent
-
-Item = TypeVar("Item")
 
 
 def in_transactions(events: Sequence[InboundEvent], *, max_events: int) -> Iterator[list[InboundEvent]]:
@@ -22,7 +19,7 @@ def in_transactions(events: Sequence[InboundEvent], *, max_events: int) -> Itera
         yield group
 
 
-def in_rounds(items: Sequence[Item], keys_of: Callable[[Item], Iterable[Hashable]]) -> list[list[Item]]:
+def in_rounds[Item](items: Sequence[Item], keys_of: Callable[[Item], Iterable[Hashable]]) -> list[list[Item]]:
     """
     Split items into rounds in which every key occurs once; order is kept among items that share a key.
 

@@ -21,7 +21,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 import structlog
@@ -157,12 +157,10 @@ def origin_or_current(traceparent: str) -> SpanContext | None:
     return batch.by_trace.get(origin.trace_id, origin)
 
 
-Result = TypeVar("Result")
-CommandT = TypeVar("CommandT", bound=Command)
 Attributes = dict[str, AttributeValue]
 
 
-def start_tracing(engine: Engine, *, process: str) -> "Tracing":
+def start_tracing(engine: Engine, *, process: str) -> Tracing:
     """Start tracing this process, exporting as OpenTelemetry's variables specify."""
     resource = Resource.create({"service.namespace": "holdfast", "service.name": f"holdfast-{process}"})
     provider = TracerProvider(resource=resource)
@@ -189,7 +187,7 @@ class Tracing:
 
     # --- work ---------------------------------------------------------------------------------------------
 
-    def around_events(
+    def around_events[Result](
         self,
         queue: str,
         admit: Callable[[Sequence[Delivery]], Sequence[InboundEvent]],
@@ -214,7 +212,7 @@ class Tracing:
 
         return traced
 
-    def around_commands(
+    def around_commands[CommandT: Command](
         self, queue: str, handle: Callable[[Sequence[CommandT]], None]
     ) -> Callable[[Sequence[Delivery], Sequence[CommandT]], None]:
         """Wrap a command handler so that each row gets a span in the trace of the event that created it."""
@@ -356,7 +354,7 @@ class Tracing:
 
     # --- publishing -----------------------------------------------------------------------------------------
 
-    def publishing(self, rows: Sequence[OutboxRow]) -> "Publishing":
+    def publishing(self, rows: Sequence[OutboxRow]) -> Publishing:
         """Start spans for outbox rows that are being published, and find each message's trace context."""
         try:
             with self._reading() as connection:
@@ -367,7 +365,7 @@ class Tracing:
             log.info("traces_not_read", error=type(error).__name__)
             return Publishing([], {}, {})
 
-    def _begin_publishing(self, connection: Connection, rows: Sequence[OutboxRow]) -> "Publishing":
+    def _begin_publishing(self, connection: Connection, rows: Sequence[OutboxRow]) -> Publishing:
         subjects = {
             event.event_id: subject_of(event)
             for row in rows

@@ -19,7 +19,7 @@ def is_registry_iban(account_key: str) -> bool:
     """
     try:
         IBAN(account_key)
-    except (SchwiftyException, ValueError):
+    except SchwiftyException, ValueError:
         return False
     return True
 

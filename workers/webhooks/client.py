@@ -100,7 +100,7 @@ class EndpointClient:
             return DeliveryAttempt(str(reason))
         except TimeoutError:
             return DeliveryAttempt("timeout")
-        except (httpx.InvalidURL, aiohttp.InvalidURL, UnicodeError):
+        except httpx.InvalidURL, aiohttp.InvalidURL, UnicodeError:
             return DeliveryAttempt("invalid URL")
         except (aiohttp.ClientError, OSError) as error:
             return DeliveryAttempt(_describe(error))

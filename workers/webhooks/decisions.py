@@ -136,7 +136,7 @@ def read_retry_after(header: str, now: datetime) -> int:
         else:
             at = parsedate_to_datetime(header)
             seconds = math.ceil((at.replace(tzinfo=at.tzinfo or UTC) - now).total_seconds())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0
     if seconds < 0:
         return 0
@@ -184,7 +184,7 @@ class Breaker:
         """The delay before the next probe: 1, 2, 4 seconds and so on, up to a minute."""
         return int(min(_MAX_PROBE_SECONDS, 2 ** (self.score - _DOWN_SCORE)))
 
-    def after(self, attempt: DeliveryAttempt, *, is_first: bool) -> "Breaker":
+    def after(self, attempt: DeliveryAttempt, *, is_first: bool) -> Breaker:
         """Count an attempt. Failed retries do not count, so an event that is refused for ever blocks none."""
         if attempt.is_delivered:
             return Breaker()

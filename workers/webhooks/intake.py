@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import Final
+from typing import Final, cast
 from uuid import UUID
 
 import msgspec
@@ -57,7 +57,7 @@ def read_event_ids(body: bytes) -> list[UUID]:
     """Return the ids of a message's events; none if it is not a message of events."""
     try:
         decoded = _DECODER.decode(body)
-    except (msgspec.DecodeError, RecursionError, UnicodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeError:
         return []
     return [event.id for event in (decoded if isinstance(decoded, list) else [decoded])]
 
@@ -167,7 +167,7 @@ class _Consumer:
     def _receive(
         self, shop_id: ShopId, _channel: object, method: Basic.Deliver, _: object, body: bytes
     ) -> None:
-        event_ids = self._received[shop_id][method.delivery_tag] = read_event_ids(body)
+        event_ids = self._received[shop_id][cast("int", method.delivery_tag)] = read_event_ids(body)
         if not event_ids:
             log.warning("webhook_message_unreadable", shop=shop_id)
 

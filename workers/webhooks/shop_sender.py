@@ -187,7 +187,7 @@ def _decrypt(round_: Round, vault: Vault) -> list[bytes]:
     """Return the secrets that can be decrypted; none unless the current one is among them."""
     try:
         secrets = [round_.secrets[0].decrypt(vault)]
-    except (DecryptionFailed, IndexError):
+    except DecryptionFailed, IndexError:
         return []
     for earlier in round_.secrets[1:]:
         with suppress(DecryptionFailed):

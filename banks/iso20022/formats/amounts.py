@@ -67,7 +67,7 @@ def in_zone(text: str, zone: tzinfo | None) -> str:
     try:
         instant = datetime.fromisoformat(text)
         return text if instant.utcoffset() is None else instant.astimezone(zone).isoformat()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return text
 
 
@@ -93,7 +93,7 @@ def booked_at(day: date, written: str) -> datetime:
             instant = instant.astimezone(UTC)
             if instant.date() == day:
                 return instant.replace(microsecond=0)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         # No timestamp, or one out of range, such as midnight of year 1 in another time zone.
         pass
     return datetime.combine(day, _NOON)

@@ -112,12 +112,12 @@ class Entry:
         return next((detail.transaction_id or detail.servicer_reference for detail in self.details), "")
 
     @property
-    def as_release_0_3(self) -> "Entry":
+    def as_release_0_3(self) -> Entry:
         """The entry as release 0.3 read it. Ids derive from that, so that reading better changes none."""
         return self
 
     @property
-    def as_release_0_11(self) -> "Entry":
+    def as_release_0_11(self) -> Entry:
         """The entry as release 0.11 read it, which took Romanian MT940 subfields for plain text."""
         return self
 
@@ -155,7 +155,7 @@ class Statement:
     # The opening balance that ids derive from, which ignores paging in the group header.
     id_opening_minor: int | None = None
     # If its balances have BAI codes: the statement without them, as releases up to 0.6 read it.
-    without_bai: "Statement | None" = None
+    without_bai: Statement | None = None
     # False if the bank does not say when it begins. `first_day` is then `last_day`, whatever entries it has.
     states_period: bool = True
     # In the bank's time zone, if the bank states them. Without a period, it has all that was booked from the

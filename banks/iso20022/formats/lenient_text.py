@@ -79,6 +79,6 @@ def _encoding(head: bytes) -> str:
         name = codecs.lookup(declared).name
         # The declaration was readable as ASCII, so an encoding such as UTF-16 is not the file's.
         is_possible = b"<?xml".decode(name) == "<?xml"
-    except (LookupError, UnicodeError):
+    except LookupError, UnicodeError:
         return "utf-8"
     return name if is_possible and name != "ascii" else "utf-8"

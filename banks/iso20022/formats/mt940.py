@@ -296,7 +296,7 @@ def _parse(swift_field: _Field, text: str) -> mt940.models.Transactions:
     parsed = mt940.models.Transactions(tags=_TAGS, options=_OPTIONS)
     try:
         parsed.parse(text)
-    except (RuntimeError, ValueError, ArithmeticError):
+    except RuntimeError, ValueError, ArithmeticError:
         raise _malformed(swift_field) from None
     return parsed
 

@@ -86,7 +86,7 @@ class RequestAnswerer:
             if upload is None or upload.taken_by is None:
                 return "no operator has taken this file"
             payees = read_payees(self._kept.path(message_id))
-        except (ValueError, Unreadable):
+        except ValueError, Unreadable:
             return "the file cannot be read in the folder `kept`"
         sealed = seal_reply(request.reply_key, {"payees": payees})
         with self._engine.begin() as connection:

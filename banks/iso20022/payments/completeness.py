@@ -238,11 +238,11 @@ class Completeness:
         try:
             began_ns = int(self._path.read_text(encoding="ascii").partition(" ")[2])
             return self._path.stat().st_ctime_ns - began_ns <= _WRITE_SECONDS * 10**9
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return False
 
     def _read_stamp(self) -> datetime | None:
         try:
             return datetime.fromisoformat(self._path.read_text(encoding="ascii").partition(" ")[0])
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None

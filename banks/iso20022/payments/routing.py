@@ -56,7 +56,7 @@ class Routing(BaseModel, frozen=True):
     # replaces the connector after the payout workers, so none of them accepts what a replay would refuse.
     qr_ibans_refused_since: datetime | None = None
     # The record that this one has replaced, without its own predecessor.
-    previous: "Routing | None" = None
+    previous: Routing | None = None
 
     def find_problem(self, destination: IbanDestination | BankAccountDestination, at: datetime) -> str | None:
         """Return `FIELD: problem` if none of the accounts could pay this destination at that time."""

@@ -214,7 +214,7 @@ class StatementBook:
             surveys = _as_first_read(
                 survey(path, self._profile, keep_alive, as_release_0_12=is_old), its_rules
             )
-        except (FileNotFoundError, Unreadable):
+        except FileNotFoundError, Unreadable:
             surveys = []
         if any(
             surveys[position].movements != tally.extract.entries if surveys[position:] else True

@@ -153,7 +153,7 @@ class _Chain:
             by_balance.setdefault(balance, []).append(index)
         return by_balance
 
-    def starts_within(self, other: "_Chain") -> Iterator[int]:
+    def starts_within(self, other: _Chain) -> Iterator[int]:
         """Yield each index of `other` from which both have the same balance and entries until one ends."""
         for index in other.indexes.get(self.opening, ()) if self.entries else ():
             if other.entries[index] == self.entries[0]:
@@ -277,7 +277,7 @@ class _Run:
             by_position.update(enumerate(chain.entries, offset))
         return Counter(by_position.values())
 
-    def covers(self, other: "_Run") -> bool:
+    def covers(self, other: _Run) -> bool:
         """Whether all that two runs have in common is an overlap, in whatever order each lists it."""
         ours = (self.first.opening, self.last.closing)
         theirs = (other.first.opening, other.last.closing)

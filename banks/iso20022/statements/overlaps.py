@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from functools import partial
+from typing import Any
 
 from sqlalchemy import Connection
 
@@ -195,7 +196,7 @@ class Overlaps:
         for row in extract_store.find_files_without_extracts(self.connection, account, first, last):
             try:
                 extracts = [*self._read_again(account, row["file"], row["format"], row["statement_ids"])]
-            except (FileNotFoundError, Unreadable):
+            except FileNotFoundError, Unreadable:
                 if any(
                     extract.first_day <= row["last_day"] and row["first_day"] <= extract.last_day
                     for extract in new
@@ -253,7 +254,7 @@ def _extract(file: str, position: int, surveyed: Survey) -> Extract:
         name: getattr(surveyed.statement, name) for name in Statement.__slots__ if name in Extract.__slots__
     }
     return Extract(
-        file, position, **header | {"first_day": surveyed.earliest_day}, entries=surveyed.movements
+        file, position, **dict[str, Any](header, first_day=surveyed.earliest_day), entries=surveyed.movements
     )
 
 

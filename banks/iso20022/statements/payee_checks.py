@@ -58,7 +58,7 @@ class PayeeChecker:
     def _read_sent_accounts(self, message_id: str) -> dict[str, str]:
         try:
             payments = read_payment_file(payment_file_path(self._kept, message_id)).payments
-        except (FileNotFoundError, Unreadable):
+        except FileNotFoundError, Unreadable:
             # Operators have declared it lost. The debit settles its payment all the same.
             return {}
         return {payment.end_to_end_id: payment.payee_account for payment in payments}

@@ -57,7 +57,7 @@ def divide(period: Period, overlapping: Collection[Period], stored: Collection[P
     ends = sorted(last_days)
     starts = [period.first_day, *(day + _DAY for day in ends[:-1])]
     by_first_day = sorted(stored)
-    return [Part(part, _is_covered(part, by_first_day)) for part in map(Period, starts, ends)]
+    return [Part(part, _is_covered(part, by_first_day)) for part in map(Period, starts, ends, strict=True)]
 
 
 def _is_covered(period: Period, by_first_day: Sequence[Period]) -> bool:

@@ -123,7 +123,7 @@ class KeptFiles:
         """Return the record of a file's upload; None if it is missing or damaged."""
         try:
             return msgspec.json.decode(self.upload_path(message_id).read_bytes(), type=Upload)
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return None
 
     def record_upload(self, message_id: str, upload: Upload) -> None:

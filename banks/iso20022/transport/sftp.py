@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path, PurePosixPath
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import asyncssh
 import structlog
@@ -57,7 +57,6 @@ _FILE_TYPES = (asyncssh.FILEXFER_TYPE_REGULAR, asyncssh.FILEXFER_TYPE_UNKNOWN)
 # A download under its temporary name; earlier releases wrote no attempt's id into it.
 _DOWNLOAD = re.compile(r"\.(.+?)(?:\.[0-9a-f]{8}\.sftp)?\.part", re.DOTALL)
 
-Result = TypeVar("Result")
 _State = tuple[int | None, int | None]
 _Listing = dict[str, asyncssh.SFTPAttrs]
 
@@ -111,7 +110,7 @@ class _Session:
         self._sftp = sftp
         self._out = PurePosixPath(out)
 
-    def run(self, work: Callable[[asyncssh.SFTPClient], Awaitable[Result]]) -> Result:
+    def run[Result](self, work: Callable[[asyncssh.SFTPClient], Awaitable[Result]]) -> Result:
         async def in_time() -> Result:
             async with asyncio.timeout(_TRANSFER_SECONDS) as deadline:
                 _deadline.set(deadline)
@@ -434,5 +433,5 @@ async def _stat(sftp: asyncssh.SFTPClient, path: str) -> asyncssh.SFTPAttrs | No
     """Return None if a path does not exist; raise if the server gives no definite answer."""
     try:
         return await sftp.stat(path)
-    except (asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath):
+    except asyncssh.SFTPNoSuchFile, asyncssh.SFTPNoSuchPath:
         return None

@@ -159,7 +159,7 @@ def _read_earlier(path: Path, shop: str, keys: object) -> dict[str, Any]:
         return {}
     except OSError as error:
         raise BadUsage(f"--out: cannot read {path}: {error.strerror}") from None
-    except (BadText, ValueError):
+    except BadText, ValueError:
         content = None
     if not (
         isinstance(content, dict)

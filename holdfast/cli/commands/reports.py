@@ -89,7 +89,7 @@ def report_sellers(
     """Write each seller's sales, fees, refunds and credits, for invoices and tax reports (DAC7, 1099-K)."""
     try:
         zone = UTC if time_zone == "UTC" else ZoneInfo(time_zone)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise BadUsage(f"--time-zone {time_zone} is unknown; give a name such as Europe/Berlin") from None
     if year is not None and first is None and until is None:
         first = f"{year}-01-01"

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from sqlalchemy import Connection
 from starlette.responses import Response
@@ -23,22 +23,20 @@ from workers.query.records.withdrawals import WITHDRAWALS
 from workers.query.sellers.seller_list import SELLER_STATES, ListedSeller, read_seller_page, read_sellers
 from workers.shops.store import find_shop_ids
 
-_Record = TypeVar("_Record")
-
 
 @dataclass(frozen=True, slots=True)
-class _List(Generic[_Record]):
+class _List[Listed]:
     """`dated` says what the period applies to. `columns` are the CSV's; those in `amounts` are money."""
 
     what: str
     dated: str
     states: Collection[str]
-    page: Callable[[Connection, ListFilter, str | None, int], Page[_Record]]
-    read: Callable[[Connection, ListFilter], Iterator[_Record]]
-    columns: Mapping[str, Callable[[_Record], object]]
+    page: Callable[[Connection, ListFilter, str | None, int], Page[Listed]]
+    read: Callable[[Connection, ListFilter], Iterator[Listed]]
+    columns: Mapping[str, Callable[[Listed], object]]
     amounts: Collection[str]
 
-    def row(self, record: _Record) -> Record:
+    def row(self, record: Listed) -> Record:
         row = {name: value_of(record) for name, value_of in self.columns.items()}
         return row | {"currency": row["currency"] or None}
 

@@ -1,7 +1,7 @@
 # One image for every process and the `holdfast` command; pass the command when starting it.
 # Build it in the checkout: docker build -f holdfast/deploy/files/Dockerfile -t holdfast:0.12.0 .
 # For reproducible builds, pin your registry's digest: --build-arg BASE=python@sha256:…
-ARG BASE=python:3.11-slim-bookworm
+ARG BASE=python:3.15-slim-trixie
 
 FROM ${BASE} AS build
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1

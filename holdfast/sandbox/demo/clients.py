@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, cast
 
 import httpx
 import pika
@@ -292,7 +292,7 @@ class EventReader(threading.Thread):
         for method, properties, body in channel.consume(self._queue, inactivity_timeout=_READ_SECONDS):
             if method is not None and properties is not None and body is not None:
                 self._take(properties, body)
-                channel.basic_ack(method.delivery_tag)
+                channel.basic_ack(cast("int", method.delivery_tag))
             if self._stopping.is_set():
                 break
         connection.close()
@@ -312,7 +312,7 @@ class EventReader(threading.Thread):
             for key in self._keys if scheme == "v1a" else ():
                 try:
                     key.verify(base64.b64decode(signature), content)
-                except (InvalidSignature, ValueError):
+                except InvalidSignature, ValueError:
                     continue
                 return True
         return False

@@ -278,11 +278,8 @@ class Stage:
     def safeguarding(self, currency: str) -> dict[str, Any]:
         """Return the result of `holdfast safeguarding` for one currency; others may have no account."""
         found = json.loads(self._installation.run_command("safeguarding", "--json", may_say_no=True))
-        return next(
-            report
-            for report in (found if isinstance(found, list) else [found])
-            if report["currency"] == currency
-        )
+        reports: list[dict[str, Any]] = found if isinstance(found, list) else [found]
+        return next(report for report in reports if report["currency"] == currency)
 
     def bank_login(self) -> tuple[str, Sign]:
         """Return the broker's URL with the bank's user, and how the bank signs."""

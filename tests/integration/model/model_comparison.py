@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import hypothesis.strategies as st
 from hypothesis import assume
@@ -34,7 +34,6 @@ AMOUNTS = st.integers(1, 400)
 PICK = st.integers(0, 10**6)
 KEPT = {"chain_progress", "deployment", "holdfast_keys", "seal"}
 
-Method = TypeVar("Method", bound=Callable[..., None])
 EXAMPLES = int(os.environ.get("HOLDFAST_MODEL_EXAMPLES", "15"))
 STEPS = int(os.environ.get("HOLDFAST_MODEL_STEPS", "25"))
 SEED = int(os.environ.get("HOLDFAST_MODEL_SEED", "1"))
@@ -50,7 +49,7 @@ class Step:
     needs: Mapping[str, st.SearchStrategy[Any]] = field(repr=False)
 
 
-def step(
+def step[Method: Callable[..., None]](
     *, when: Callable[[Any], object] = lambda _: True, often: int = 1, **needs: st.SearchStrategy[Any]
 ) -> Callable[[Method], Method]:
     """Register a method as a step, with the relative weight `often`."""

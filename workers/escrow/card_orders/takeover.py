@@ -25,7 +25,7 @@ from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders
 
 
-def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder) -> "Takeover | None":
+def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder) -> Takeover | None:
     """Return how a refund of this locked order would take over its chargeback; None if there is none."""
     if not order.is_reduced_card:
         return None

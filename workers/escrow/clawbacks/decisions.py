@@ -76,7 +76,7 @@ class ReleasedShare:
         lacking_minor = max(0, commission_minor - self.fee_minor)
         return min(amount_minor, lacking_minor)
 
-    def plus(self, amount_minor: int, fee_minor: int) -> "ReleasedShare":
+    def plus(self, amount_minor: int, fee_minor: int) -> ReleasedShare:
         """Return it after an amount has come back, of which `fee_minor` is the shop's."""
         return replace(
             self,
@@ -84,6 +84,6 @@ class ReleasedShare:
             fee_minor=self.fee_minor + fee_minor,
         )
 
-    def with_refund(self, amount_minor: int, named_fee_minor: int | None) -> "ReleasedShare":
+    def with_refund(self, amount_minor: int, named_fee_minor: int | None) -> ReleasedShare:
         """Return it with the commission that applies after a refund; no money has moved yet."""
         return replace(self, commission=self.commission.with_refund(amount_minor, named_fee_minor))

@@ -58,7 +58,7 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
         undecided = allocation.undecided if allocation else set()
         obsolete = find_obsolete(work.connection, [id_ for id_ in payment_ids if id_ not in undecided])
         sellers = [*(allocation.holds.values() if allocation else ()), *(losses.released if losses else ())]
-        keys = sorted({item.key for item in (*to_book, *obsolete, *sellers)})
+        keys = sorted({item.key for group in (to_book, obsolete, sellers) for item in group})
         # Lock all keys before making or reversing clawbacks, so that concurrent runs cannot deadlock.
         lock_debts(work.connection, keys)
         lock_available(work.connection, keys)

@@ -73,7 +73,7 @@ class ActiveClawback:
     def total_minor(self) -> int:
         return self.amount_minor + self.fee_minor
 
-    def divided_for(self, share: ReleasedShare) -> "ActiveClawback":
+    def divided_for(self, share: ReleasedShare) -> ActiveClawback:
         """Return it with the division between seller and shop that its hold's commission now calls for."""
         fee_minor = share.fee_restored(self.total_minor, unnamed_minor=self.fee_minor)
         return replace(self, amount_minor=self.total_minor - fee_minor, fee_minor=fee_minor)

@@ -103,7 +103,7 @@ def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) ->
         _report(paid)
 
 
-def _report(done: "_Released") -> None:
+def _report(done: _Released) -> None:
     # Waiting for a buyer's payment or for a dispute is no lag.
     allowed_at = [last_allowed_at(release.hold, now=done.at) for release in done.releases]
     for since, holds in Counter(allowed_at).items():

@@ -122,7 +122,7 @@ def _store(work: UnitOfWork, event: InboundEvent, data: NoticeReported, *, is_pr
     return True
 
 
-def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey, "_OrderCases"]:
+def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey, _OrderCases]:
     """Update held orders' cases. Lock order: disputes, payments, holds, and then as for `rebook_orders`."""
     connection = work.connection
     if not keys:

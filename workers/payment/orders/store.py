@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from operator import attrgetter
-from typing import Final
+from typing import Final, cast
 from uuid import UUID
 
 from msgspec import Struct
@@ -186,7 +186,10 @@ def compare_order(connection: Connection, shop_id: ShopId, order: OrderPaid | Fa
 
 def find_order_currency(connection: Connection, shop_id: ShopId, order_id: OrderId) -> str | None:
     """Return the currency of an order; None if there is no such order."""
-    return connection.scalar(select(payments.c.currency).filter_by(shop_id=shop_id, order_id=order_id))
+    return cast(
+        "str | None",
+        connection.scalar(select(payments.c.currency).filter_by(shop_id=shop_id, order_id=order_id)),
+    )
 
 
 def find_contents(connection: Connection, orders: Iterable[OrderKey]) -> dict[OrderKey, bytes]:

@@ -84,7 +84,7 @@ class CardOrder(Struct, frozen=True, gc=False):
     def chargeback_minor(self) -> int:
         return _chargeback_minor(self.totals, self.position) if self.is_paid else 0
 
-    def with_refund(self, parts_minor: Mapping[SellerId, int]) -> "CardOrder":
+    def with_refund(self, parts_minor: Mapping[SellerId, int]) -> CardOrder:
         """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""
         totals = self.totals
         position = self.position

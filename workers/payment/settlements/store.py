@@ -414,7 +414,7 @@ _SETTLEMENT_OF_LINE: Final = (
 
 def _lines(rows: Iterable[Row[Any]]) -> list[StoredLine]:
     return [
-        StoredLine(**row._asdict() | {"kind": LineKind(row.kind), "state": LineState(row.state)})
+        StoredLine(**dict[str, Any](row._asdict(), kind=LineKind(row.kind), state=LineState(row.state)))
         for row in rows
     ]
 

@@ -256,7 +256,7 @@ class ReversibleCredit:
     gone_minor: int = 0
     is_part: bool = False
     is_repayment: bool = False
-    parts: tuple["ReversibleCredit", ...] = ()
+    parts: tuple[ReversibleCredit, ...] = ()
 
     @property
     def is_unused(self) -> bool:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 import structlog
@@ -40,8 +40,6 @@ from workers.payment.statement_entries.operating_accounts import assign_cash_acc
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import conflict_id, deduplicate_events, refuse
 from workers.runtime.rounds import in_rounds
-
-Entry = TypeVar("Entry", store.NewCredit, store.NewDebit)
 
 log = structlog.get_logger(__name__)
 
@@ -204,7 +202,7 @@ def _receive_credits(
     return store.find_at_wrong_bank(work.connection, with_account) if with_account else []
 
 
-def _on_accounts(
+def _on_accounts[Entry: (store.NewCredit, store.NewDebit)](
     work: UnitOfWork, events: Sequence[InboundEvent], row_of: Callable[[InboundEvent, datetime], Entry]
 ) -> list[tuple[InboundEvent, Entry]]:
     """Build a row for each statement entry event, and fill in its registered bank account, if any."""
@@ -230,7 +228,7 @@ def _other_kinds(rows: Sequence[store.NewCredit] | Sequence[store.NewDebit]) -> 
     ]
 
 
-def _update_known_entries(
+def _update_known_entries[Entry: (store.NewCredit, store.NewDebit)](
     work: UnitOfWork,
     table: store.EntryTable,
     events: Sequence[InboundEvent],

@@ -8,7 +8,7 @@ like any entry, but the bank knows only the whole, so parts count in no statemen
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import Final, cast
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text
@@ -84,9 +84,12 @@ def find_parts(connection: Connection, bank_id: str, statement_line: str) -> lis
 
 def find_reversed_line(connection: Connection, bank_id: str, debit_line: str) -> str | None:
     """Return the split credit that a split debit reversed."""
-    return connection.scalar(
-        select(bank_credits.c.part_of)
-        .join(bank_debits, bank_debits.c.credit_id == bank_credits.c.credit_id)
-        .where(bank_debits.c.bank_id == bank_id, bank_debits.c.part_of == debit_line)
-        .limit(1)
+    return cast(
+        "str | None",
+        connection.scalar(
+            select(bank_credits.c.part_of)
+            .join(bank_debits, bank_debits.c.credit_id == bank_credits.c.credit_id)
+            .where(bank_debits.c.bank_id == bank_id, bank_debits.c.part_of == debit_line)
+            .limit(1)
+        ),
     )

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from datetime import date, datetime
-from typing import Any, Final, Literal, Self
+from typing import Any, Final, Literal, Self, cast
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text, update
@@ -1012,7 +1012,10 @@ def _given(credits_: Iterable[tuple[UUID, int]]) -> dict[str, list[object]]:
 
 def find_posted_minor(connection: Connection, posting_id: UUID) -> int | None:
     """Return a posting's amount in minor units, or None if it is not booked."""
-    return connection.scalar(select(postings.c.amount_minor).where(postings.c.posting_id == posting_id))
+    return cast(
+        "int | None",
+        connection.scalar(select(postings.c.amount_minor).where(postings.c.posting_id == posting_id)),
+    )
 
 
 def find_unassigned_cash(connection: Connection, currency: str) -> int:

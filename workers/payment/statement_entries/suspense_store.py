@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 from uuid import UUID
 
 from sqlalchemy import Connection, case, func, select, text, update
@@ -184,8 +184,13 @@ def find_open_credit(connection: Connection, bank_id: str, statement_line: str) 
 
 
 def find_matched_payment(connection: Connection, bank_id: str, statement_line: str) -> UUID | None:
-    return connection.scalar(
-        select(_CREDIT.payment_id).where(_CREDIT.bank_id == bank_id, _CREDIT.statement_line == statement_line)
+    return cast(
+        "UUID | None",
+        connection.scalar(
+            select(_CREDIT.payment_id).where(
+                _CREDIT.bank_id == bank_id, _CREDIT.statement_line == statement_line
+            )
+        ),
     )
 
 

@@ -31,11 +31,11 @@ from workers.payout.refunds.handlers import REFUND
 from workers.payout.transfers.closed_accounts import close_accounts
 from workers.payout.transfers.decisions import Instruction, matches_instruction
 from workers.payout.transfers.handlers import PAYOUT
+from workers.payout.transfers.instruction_store import BankInstruction
 from workers.payout.transfers.life_cycle import (
     BookingResult,
     Discrepancy,
     LifeCycle,
-    RowT,
     TransferTools,
     book,
 )
@@ -121,7 +121,7 @@ def _find_matching(
     return matching
 
 
-def _book(
+def _book[RowT: BankInstruction](
     work: UnitOfWork,
     life: LifeCycle[RowT],
     keys: Mapping[str, UUID],

@@ -1,7 +1,7 @@
 """Decrypt sellers' payloads and compare them with the request's cleartext fields."""
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from pydantic import ValidationError
 
@@ -44,8 +44,6 @@ _CONTENT: dict[type[SealedRequest], type[SealedContent]] = {
     WithdrawalRequested: SealedWithdrawal,
 }
 
-ContentT = TypeVar("ContentT", bound=Strict)
-
 
 class SealedProblem(ValueError):
     """The encrypted payload is unusable; the message names the field, never its content."""
@@ -71,7 +69,7 @@ def check_sealed(
     return None
 
 
-def open_sealed(opener: Opener, token: str, kind: type[ContentT]) -> ContentT:
+def open_sealed[ContentT: Strict](opener: Opener, token: str, kind: type[ContentT]) -> ContentT:
     """
     Decrypt and read sealed content.
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import astuple, dataclass
 from datetime import date, datetime
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text, update
@@ -201,7 +201,7 @@ def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) 
         """),
         {"ids": uuid_array(ids)},
     )
-    return [PasswordAttempt(**row._asdict() | {"purpose": Purpose(row.purpose)}) for row in rows]
+    return [PasswordAttempt(**dict[str, Any](row._asdict(), purpose=Purpose(row.purpose))) for row in rows]
 
 
 def mark_replayed(connection: Connection, attempt_id: UUID, *, signed_at: datetime | None) -> None:
@@ -357,7 +357,10 @@ def find_purpose(connection: Connection, attempt_id: UUID) -> Purpose | None:
 
 
 def find_fingerprint(connection: Connection, attempt_id: UUID) -> str | None:
-    return connection.scalar(select(password_attempts.c.fingerprint).filter_by(attempt_id=attempt_id))
+    return cast(
+        "str | None",
+        connection.scalar(select(password_attempts.c.fingerprint).filter_by(attempt_id=attempt_id)),
+    )
 
 
 def write_fingerprint(connection: Connection, attempt_id: UUID, fingerprint: str) -> None:

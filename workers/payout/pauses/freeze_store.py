@@ -34,7 +34,7 @@ def awaits_unfreezing_sql(withdrawal: str) -> str:
 @dataclass(frozen=True, slots=True)
 class ActiveFreeze:
     freeze_id: UUID
-    reason: "FreezeReason"
+    reason: FreezeReason
     is_silent: bool
     frozen_at: datetime
 
@@ -130,7 +130,7 @@ def freeze_directly(
     shop_id: ShopId,
     seller_id: SellerId,
     *,
-    reason: "FreezeReason",
+    reason: FreezeReason,
     is_silent: bool,
     by: str,
     why: str,

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text
@@ -132,12 +132,15 @@ def find_last_return(connection: Connection, bank_id: str, statement_line: str) 
     """Return the id of an entry's latest return from suspense."""
     r = credit_returns.c
     c = bank_credits.c
-    return connection.scalar(
-        select(r.return_id)
-        .join(bank_credits, c.credit_id == r.credit_id)
-        .where(c.bank_id == bank_id, c.statement_line == statement_line, r.refund_key.is_(None))
-        .order_by(r.created_at.desc())
-        .limit(1)
+    return cast(
+        "UUID | None",
+        connection.scalar(
+            select(r.return_id)
+            .join(bank_credits, c.credit_id == r.credit_id)
+            .where(c.bank_id == bank_id, c.statement_line == statement_line, r.refund_key.is_(None))
+            .order_by(r.created_at.desc())
+            .limit(1)
+        ),
     )
 
 

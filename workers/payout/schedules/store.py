@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
-from typing import Any, Final
+from typing import Any, Final, cast
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, insert, select, text
@@ -97,7 +97,10 @@ def find_scheduling_shops(connection: Connection, shop_ids: Iterable[str]) -> se
 
 def find_signing_day(connection: Connection, attempt_id: UUID) -> date | None:
     """Return the day on which the request of a password attempt was signed."""
-    return connection.scalar(select(password_attempts.c.signed_on).filter_by(attempt_id=attempt_id))
+    return cast(
+        "date | None",
+        connection.scalar(select(password_attempts.c.signed_on).filter_by(attempt_id=attempt_id)),
+    )
 
 
 def insert_schedule(connection: Connection, schedule: Schedule, *, attempt_id: UUID) -> None:

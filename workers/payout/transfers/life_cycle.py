@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Generic, TypeVar
 from uuid import UUID
 
 import structlog
@@ -79,11 +78,8 @@ class TransferTools:
     bank_is_unavailable: threading.Event = field(default_factory=threading.Event)
 
 
-RowT = TypeVar("RowT", bound=BankInstruction)
-
-
 @dataclass(frozen=True, slots=True)
-class Booked(Generic[RowT]):
+class Booked[RowT: BankInstruction]:
     """A booked outcome: the instruction's prior row, the bank's response, and the state change."""
 
     row: RowT
@@ -98,7 +94,7 @@ class Booked(Generic[RowT]):
 
 
 @dataclass(frozen=True, slots=True)
-class LifeCycle(Generic[RowT]):
+class LifeCycle[RowT: BankInstruction]:
     """
     The parts of the life cycle that differ between payouts and refunds.
 
@@ -119,7 +115,7 @@ class LifeCycle(Generic[RowT]):
 
 
 @dataclass(frozen=True, slots=True)
-class BankCalls(Generic[RowT]):
+class BankCalls[RowT: BankInstruction]:
     """Instructions to submit or query; those in `unsent` have certainly never been sent."""
 
     rows: Sequence[RowT]
@@ -143,7 +139,7 @@ begin_at_zero(BANK_DISCREPANCIES, Discrepancy)
 
 
 @dataclass(frozen=True, slots=True)
-class _Evaluation(Generic[RowT]):
+class _Evaluation[RowT: BankInstruction]:
     """What a response means for an instruction: its state change, its row's update, and any discrepancy."""
 
     row: RowT
@@ -159,7 +155,7 @@ class _Evaluation(Generic[RowT]):
 
 
 @dataclass(frozen=True, slots=True)
-class BookingResult(Generic[RowT]):
+class BookingResult[RowT: BankInstruction]:
     """The result of booking the bank's responses; call `report` after the commit."""
 
     life: LifeCycle[RowT]
@@ -215,7 +211,9 @@ def describe_money(answer: TransferAnswer) -> str:
     return f"{answer.status} {answer.amount_minor} {answer.currency}{came_back} (minor units)"
 
 
-def begin_submission(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) -> BankCalls[RowT]:
+def begin_submission[RowT: BankInstruction](
+    work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]
+) -> BankCalls[RowT]:
     """
     Take ready instructions through the gate; those that may have been submitted before are queried instead.
 
@@ -249,7 +247,7 @@ def begin_submission(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUI
     )
 
 
-def fail_cancelled(
+def fail_cancelled[RowT: BankInstruction](
     work: UnitOfWork, life: LifeCycle[RowT], locked: Sequence[RowT], gate: Mapping[str, GateAnswer]
 ) -> set[UUID]:
     """Fail the instructions that the gate cancels and that were certainly never sent; return their keys."""
@@ -264,7 +262,9 @@ def fail_cancelled(
     return keys
 
 
-def begin_status_check(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]) -> BankCalls[RowT]:
+def begin_status_check[RowT: BankInstruction](
+    work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[UUID]
+) -> BankCalls[RowT]:
     """
     Record that the bank is being queried, so that the overdue scan skips these rows for a while.
 
@@ -281,7 +281,7 @@ def begin_status_check(work: UnitOfWork, life: LifeCycle[RowT], keys: Iterable[U
     return BankCalls(rows=rows, unsent=frozenset(), gate=gate, asked_at=work.now)
 
 
-def call_bank(
+def call_bank[RowT: BankInstruction](
     life: LifeCycle[RowT], calls: BankCalls[RowT], tools: TransferTools
 ) -> dict[str, TransferAnswer]:
     """Submit or query outside any transaction; return the responses by end-to-end id."""
@@ -299,7 +299,9 @@ def call_bank(
     return {row.end_to_end_id: answer for row, answer in zip(calls.rows, answers, strict=True)}
 
 
-def _submit(life: LifeCycle[RowT], row: RowT, decision: GateAnswer, tools: TransferTools) -> TransferAnswer:
+def _submit[RowT: BankInstruction](
+    life: LifeCycle[RowT], row: RowT, decision: GateAnswer, tools: TransferTools
+) -> TransferAnswer:
     if decision.verdict is GateVerdict.CANCEL:
         # Handled like the bank's refusal: it fails once the bank confirms that no earlier request arrived.
         return TransferAnswer(BankStatus.REFUSED, decision.reason, posted=True)
@@ -317,7 +319,7 @@ def _may_resubmit(row: BankInstruction, decision: GateAnswer) -> bool:
     )
 
 
-def book(
+def book[RowT: BankInstruction](
     work: UnitOfWork,
     life: LifeCycle[RowT],
     keys: Iterable[UUID],
@@ -363,7 +365,7 @@ def book(
     )
 
 
-def _resolve_cancelled(
+def _resolve_cancelled[RowT: BankInstruction](
     work: UnitOfWork, rows: Sequence[RowT], answers: Mapping[str, TransferAnswer]
 ) -> list[RowT]:
     """
@@ -396,7 +398,7 @@ def _resolve_cancelled(
     ]
 
 
-def book_answers(
+def book_answers[RowT: BankInstruction](
     work: UnitOfWork,
     life: LifeCycle[RowT],
     calls: BankCalls[RowT],
@@ -414,7 +416,9 @@ def book_answers(
     return outcome
 
 
-def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: timedelta) -> _Evaluation[RowT]:
+def _evaluate[RowT: BankInstruction](
+    row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: timedelta
+) -> _Evaluation[RowT]:
     """Decide how the bank's response changes a locked row, and which details to record."""
     if row.state in OPEN_STATES | {TransferState.SETTLED} and mismatches_transfer(
         answer, amount_minor=row.amount_minor, currency=row.currency
@@ -445,7 +449,9 @@ def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: ti
     return _Evaluation(row=row, answer=answer, change=change, mark=mark, discrepancy=discrepancy)
 
 
-def _evaluate_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _Evaluation[RowT]:
+def _evaluate_late[RowT: BankInstruction](
+    row: RowT, answer: TransferAnswer, late: TransferChange
+) -> _Evaluation[RowT]:
     """Let the bank override a manual resolution; if the funds were reused since, only report it."""
     if row.funds_reused:
         return _Evaluation(row, answer, discrepancy=Discrepancy.LATE)
@@ -476,7 +482,7 @@ def _evaluate_never_seen(
     )
 
 
-def _evaluate_mismatch(row: RowT, answer: TransferAnswer) -> _Evaluation[RowT]:
+def _evaluate_mismatch[RowT: BankInstruction](row: RowT, answer: TransferAnswer) -> _Evaluation[RowT]:
     """Record an amount or currency mismatch for operators; an open instruction becomes unknown."""
     change = None if row.state is TransferState.SETTLED else decide_unusable_response(row.state)
     mark = InstructionUpdate(
@@ -491,7 +497,7 @@ class CannotResolve(Exception):
     """The instruction cannot be resolved, or not yet; the message says why. Nothing was changed."""
 
 
-def resolve(
+def resolve[RowT: BankInstruction](
     work: UnitOfWork,
     life: LifeCycle[RowT],
     key: UUID,
@@ -554,7 +560,7 @@ def check_former_attempt(end_to_end_id: str, tools: TransferTools) -> None:
         )
 
 
-def _require_resolvable(row: RowT, *, now: datetime, unknown_for: timedelta) -> None:
+def _require_resolvable[RowT: BankInstruction](row: RowT, *, now: datetime, unknown_for: timedelta) -> None:
     problem = decide_resolution(
         row.state,
         is_doubted=row.is_doubted,

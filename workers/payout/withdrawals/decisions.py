@@ -46,7 +46,7 @@ class Usage:
     day_minor: int = 0
     hour_count: int = 0
 
-    def with_one_more(self, amount_minor: int) -> "Usage":
+    def with_one_more(self, amount_minor: int) -> Usage:
         return Usage(self.day_minor + amount_minor, self.hour_count + 1)
 
 

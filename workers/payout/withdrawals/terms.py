@@ -26,7 +26,7 @@ class PayoutTerms:
     holdback_minor: int | None = None
     share: Share | None = None
 
-    def over(self, default: "PayoutTerms") -> "PayoutTerms":
+    def over(self, default: PayoutTerms) -> PayoutTerms:
         """Return these terms, with `default` for each value that is not set. A value of 0 is set."""
         return PayoutTerms(
             default.minimum_minor if self.minimum_minor is None else self.minimum_minor,

@@ -51,11 +51,11 @@ class Month:
         return cls(date.fromisoformat(f"{typed}-01"))
 
     @property
-    def previous(self) -> "Month":
+    def previous(self) -> Month:
         return Month((self.first_day - _DAY).replace(day=1))
 
     @property
-    def next(self) -> "Month":
+    def next(self) -> Month:
         return Month((self.first_day + 31 * _DAY).replace(day=1))
 
     @property

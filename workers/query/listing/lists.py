@@ -8,7 +8,7 @@ Each noun declares a `Listing`: its filters and how to load its records. `Listin
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
-from typing import Any, ClassVar, Final, Generic, Literal, NamedTuple, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Literal, NamedTuple, Protocol
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -26,7 +26,6 @@ _STREAM_ROWS: Final = text("""
         AS name
 """)
 
-_Record = TypeVar("_Record")
 # The values that a row is sorted by. A page continues after the key at which the one before ended.
 Key = Sequence[Any]
 
@@ -78,7 +77,7 @@ class Index:
     id: str
     condition: str = "seller_id = :seller"
 
-    def by_state(self, states: Iterable[str]) -> list["Index"]:
+    def by_state(self, states: Iterable[str]) -> list[Index]:
         return [Index(self.table, self.at, self.id, f"state = '{state}'") for state in states]
 
     def bounds(self, only: ListFilter, row: str, *, continues: bool) -> list[str]:
@@ -91,12 +90,12 @@ class Index:
 
 
 @dataclass(frozen=True, slots=True)
-class Filter(Generic[_Record]):
+class Filter[Record]:
     """A selection in SQL. `ranges` contain all its rows; `keep` decides what `conditions` only narrow."""
 
     conditions: Sequence[str]
     ranges: Sequence[Index]
-    keep: Callable[[_Record], bool] | None = None
+    keep: Callable[[Record], bool] | None = None
     values: Mapping[str, object] = field(default_factory=dict)
     # The conditions find open rows by index. Sorting them keeps the plan from walking all rows by time.
     sorts: bool = False
@@ -118,7 +117,7 @@ class Sort(Protocol):
     def select(
         self,
         connection: Connection,
-        listing: "Listing[Any]",
+        listing: Listing[Any],
         wanted: Filter[Any],
         only: ListFilter,
         after: Key | None,
@@ -141,7 +140,7 @@ class ByTime:
     def select(
         self,
         connection: Connection,
-        listing: "Listing[Any]",
+        listing: Listing[Any],
         wanted: Filter[Any],
         only: ListFilter,
         after: Key | None,
@@ -175,7 +174,7 @@ class BoundedScan:
     def select(
         self,
         connection: Connection,
-        listing: "Listing[Any]",
+        listing: Listing[Any],
         wanted: Filter[Any],
         only: ListFilter,
         after: Key | None,
@@ -197,7 +196,7 @@ class BoundedScan:
         keys = {row.id: (row.at, row.id) for row in rows if row.is_wanted}
         yield NextKeys(keys, (rows[-1].at, rows[-1].id) if has_more else None)
 
-    def _sql(self, listing: "Listing[Any]", wanted: Filter[Any], only: ListFilter, *, continues: bool) -> str:
+    def _sql(self, listing: Listing[Any], wanted: Filter[Any], only: ListFilter, *, continues: bool) -> str:
         """SQL for the wanted entries, and the last that may be scanned."""
         row = listing.row
         index = listing.index
@@ -226,16 +225,16 @@ LATEST_FIRST: Final = ByTime()
 
 
 @dataclass(frozen=True, slots=True)
-class KeyedPage(Generic[_Record]):
+class KeyedPage[Record]:
     """A page's records and their keys. `next` is the key after which the list continues, if it does."""
 
-    records: Sequence[_Record]
+    records: Sequence[Record]
     keys: Sequence[Key]
     next: Key | None
 
 
 @dataclass(frozen=True, slots=True)
-class Listing(Generic[_Record]):
+class Listing[Record]:
     """
     One noun's list. `row` is the alias of `index.table`, and its records have the field `index.id`.
 
@@ -244,15 +243,15 @@ class Listing(Generic[_Record]):
 
     index: Index
     row: str
-    filter: Callable[[Connection, ListFilter, str], Filter[_Record]]
-    load: Callable[[Connection, Sequence[UUID], ListFilter], Iterable[_Record]]
+    filter: Callable[[Connection, ListFilter, str], Filter[Record]]
+    load: Callable[[Connection, Sequence[UUID], ListFilter], Iterable[Record]]
     join: str = ""
 
     def page(
         self, connection: Connection, only: ListFilter, sort: Sort, after: Key | None, size: int
-    ) -> KeyedPage[_Record]:
+    ) -> KeyedPage[Record]:
         """Return at most `size` records, from the first after the key `after`."""
-        records: list[_Record] = []
+        records: list[Record] = []
         keys: list[Key] = []
         stopped_at = None
         for batch, found in self._batches(connection, replace(only, limit=size + 1), sort, after):
@@ -263,30 +262,28 @@ class Listing(Generic[_Record]):
             stopped_at = batch.stopped_at
         return KeyedPage(records, keys, stopped_at)
 
-    def latest(
-        self, connection: Connection, only: ListFilter, cursor: str | None, size: int
-    ) -> Page[_Record]:
+    def latest(self, connection: Connection, only: ListFilter, cursor: str | None, size: int) -> Page[Record]:
         """Return a page of `LATEST_FIRST`, with its keys as the cursors of `paging`."""
         found = self.page(connection, only, LATEST_FIRST, read_key(cursor, 2) if cursor else None, size)
         return Page(found.records, None if found.next is None else write_key(found.next))
 
-    def read(self, connection: Connection, only: ListFilter, sort: Sort = LATEST_FIRST) -> Iterator[_Record]:
+    def read(self, connection: Connection, only: ListFilter, sort: Sort = LATEST_FIRST) -> Iterator[Record]:
         """Yield the records, holding one batch in memory. A filter with `keep` ignores the limit."""
         for _, found in self._batches(connection, only, sort, None):
             yield from found
 
-    def find(self, connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[_Record]:
+    def find(self, connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[Record]:
         """Return the records with these ids, in that order."""
         found = {self._id(record): record for record in self.load(connection, ids, only)} if ids else {}
         return [found[id_] for id_ in ids]
 
     def _batches(
         self, connection: Connection, only: ListFilter, sort: Sort, after: Key | None
-    ) -> Iterator[tuple[NextKeys, list[_Record]]]:
+    ) -> Iterator[tuple[NextKeys, list[Record]]]:
         wanted = self.filter(connection, only, sort.fence)
         for batch in sort.select(connection, self, wanted, only, after):
             yield batch, [*filter(wanted.keep, self.find(connection, [*batch.keys], only))]
 
-    def _id(self, record: _Record) -> UUID:
+    def _id(self, record: Record) -> UUID:
         id_: UUID = getattr(record, self.index.id)
         return id_

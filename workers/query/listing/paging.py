@@ -4,13 +4,11 @@ import base64
 import json
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from sqlalchemy import ColumnElement, Connection, RowMapping, Select, Text, cast, literal, text, tuple_
 
 PAGE_SIZE: Final = 50
-
-_Item = TypeVar("_Item")
 
 
 class BadCursor(ValueError):
@@ -18,10 +16,10 @@ class BadCursor(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Page(Generic[_Item]):
+class Page[Item]:
     """Some items of a list; `next` is the cursor of the following page, if there is one."""
 
-    items: Sequence[_Item]
+    items: Sequence[Item]
     next: str | None = None
 
 
@@ -44,7 +42,7 @@ def read_key(cursor: str, parts: int) -> list[str]:
     """
     try:
         values = json.loads(base64.urlsafe_b64decode(cursor))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise BadCursor from None
     is_key = isinstance(values, list) and len(values) == parts
     if not is_key or not all(isinstance(part, str) and _is_storable(part) for part in values):
@@ -65,14 +63,14 @@ def follows(
     return tuple_(*keys) < last if descending else tuple_(*keys) > last
 
 
-def page_of(items: Sequence[_Item], key: Callable[[_Item], Iterable[object]], size: int) -> Page[_Item]:
+def page_of[Item](items: Sequence[Item], key: Callable[[Item], Iterable[object]], size: int) -> Page[Item]:
     """Build a page from a query limited to `size + 1` items; the extra item shows that a next page exists."""
     return Page(items[:size], write_key(key(items[size - 1])) if len(items) > size else None)
 
 
 def read_page(
     connection: Connection,
-    query: Select[Any],
+    query: Select[*tuple[Any, ...]],
     keys: Sequence[str],
     after: str | None,
     *,

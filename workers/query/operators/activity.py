@@ -152,7 +152,7 @@ def read_audits(connection: Connection) -> Audits:
     kept = find_newest_mark(connection)
     try:
         passed_at = None if kept is None else read_mark(kept.content).proven_at
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         passed_at = None
     full = connection.execute(
         text("""

@@ -685,7 +685,7 @@ def find_cases(
         deposits = find_missing_deposits(connection)
         return Page([blank | asdict(deposit) | {"target": {"shop": deposit.shop}} for deposit in deposits])
     if kind is TaskKind.SHORTFALL:
-        unfilled = dict.fromkeys((*_TEXT_COLUMNS, "since", "detail")) | {"target": {}}
+        unfilled: dict[str, Any] = dict.fromkeys((*_TEXT_COLUMNS, "since", "detail")) | {"target": {}}
         shortfalls = find_shortfalls(connection, sum_awaited_debits(connection)).items()
         return Page(
             [

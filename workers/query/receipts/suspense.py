@@ -171,7 +171,7 @@ class SuspenseTotal:
     amount_minor: int
 
 
-def _select_credits() -> Select[Any]:
+def _select_credits() -> Select[*tuple[Any, ...]]:
     """As the first part of the union in `_open_lines`, this names its columns."""
     credit = select(bank_credits).where(text(IS_OPEN_CREDIT)).subquery("c").c
     open_minor = case(
@@ -194,7 +194,7 @@ def _select_credits() -> Select[Any]:
     )
 
 
-def _select_debits() -> Select[Any]:
+def _select_debits() -> Select[*tuple[Any, ...]]:
     debit = bank_debits.c
     return select(
         literal("debit"),
@@ -213,7 +213,7 @@ def _select_debits() -> Select[Any]:
     ).where(text(IS_OPEN_DEBIT))
 
 
-def _select_provider_lines(only: SuspenseFilter) -> Select[Any]:
+def _select_provider_lines(only: SuspenseFilter) -> Select[*tuple[Any, ...]]:
     """Lines of providers' settlements, which `provider resolve` decides."""
     line = settlement_lines.c
     settlement = settlements.c
@@ -276,7 +276,7 @@ def find_suspense(
     rows = connection.execute(query, {"apart": _MAX_APART, "since": since}).mappings().all()
     texts = [(row["bank_reference"], row["text"] or "") if row["kind"] == "credit" else () for row in rows]
     amounts = [row["amount_minor"] for row in rows]
-    quoted = find_quoted_orders(connection, [*map(QuotingEntry, texts, amounts)])
+    quoted = find_quoted_orders(connection, [*map(QuotingEntry, texts, amounts, strict=True)])
     credits_ = [
         QuotingCredit(
             entry_texts and (*entry_texts, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"]

@@ -577,7 +577,7 @@ def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: b
         is_in_review=for_operators and stop == GateReason.UNDER_REVIEW,
     )
     state = judge_withdrawal(facts)
-    values = row._asdict() | {"state": state, "why": why_withdrawal_waits(facts)}
+    values: dict[str, Any] = row._asdict() | {"state": state, "why": why_withdrawal_waits(facts)}
     values["stage"] = TransferStage(gate.stage) if gate else None
     del values["transfer"]
     if for_operators:

@@ -70,7 +70,7 @@ def read_cursor(text: str, *, parts: int, now: datetime) -> Cursor | Refused:
     """Decode a cursor. A cursor holds no secret and grants no access that its shop lacks."""
     try:
         cursor = decode(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)), type=Cursor)
-    except (binascii.Error, DecodeError, UnicodeDecodeError):
+    except binascii.Error, DecodeError, UnicodeDecodeError:
         return BAD_CURSOR
     if len(cursor.after) != parts or cursor.as_of.tzinfo is None or cursor.as_of > now:
         return BAD_CURSOR

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
-from typing import Self, TypeVar
+from typing import Self
 
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
@@ -14,8 +14,6 @@ from workers.recovery.replay import store
 # Payouts are paused during a replay, so a killed relay must be replaced quickly.
 LEASE_SECONDS = 5.0
 _RENEW_SECONDS = 1.0
-
-Result = TypeVar("Result")
 
 
 class ReplayStopped(Exception):
@@ -50,7 +48,7 @@ class Lease:
     def is_lost(self) -> bool:
         return self._ended.is_set()
 
-    def write(self, act: Callable[[Connection], Result]) -> Result:
+    def write[Result](self, act: Callable[[Connection], Result]) -> Result:
         """
         Run `act` in a transaction that also renews the lease, so that a former holder cannot write.
 

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
@@ -68,7 +68,7 @@ class ReplayProgress:
     not_taken: int = 0
     withheld: int = 0
 
-    def plus(self, other: "ReplayProgress") -> "ReplayProgress":
+    def plus(self, other: ReplayProgress) -> ReplayProgress:
         """Return this position with the counts of both."""
         return replace(
             self,
@@ -399,8 +399,7 @@ def has_taken_in_by(connection: Connection, keys: Sequence[tuple[str, str]], mom
 
 
 def _replay(row: Row[tuple[object, ...]]) -> Replay:
-    values = dict(row._mapping)  # noqa: SLF001 - SQLAlchemy's public name
-    return Replay(**values | {"state": ReplayState(row.state)})
+    return Replay(**dict[str, Any](row._asdict(), state=ReplayState(row.state)))
 
 
 _GIVEN = """

@@ -93,7 +93,7 @@ class _AddKey(_KeyCommand):
         raise BadUsage("give one key: --ed25519 BASE64 or --hmac-file FILE")
 
 
-def _register(context: Context, command: "_AddKey | AddShopApiKey", scopes: list[str]) -> Result:
+def _register(context: Context, command: _AddKey | AddShopApiKey, scopes: list[str]) -> Result:
     """Register the command's key and log the action; a key that is already registered keeps its id."""
     kind, sender_id = command.require_sender(context)
     scheme, material = command.read_key()

@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pika
@@ -18,8 +18,6 @@ from holdfast_client.errors import Refused, Unavailable
 from holdfast_client.outages import OutageLog, expecting_disconnect, pauses
 from holdfast_client.per_process import PerProcess
 from holdfast_client.urls import check_login, malformed
-
-Result = TypeVar("Result")
 
 CONNECTION_ERRORS = (AMQPError, AMQPConnectorException, OSError)
 
@@ -48,7 +46,7 @@ class Broker:
         credentials = self._parameters.credentials
         return credentials.username if isinstance(credentials, pika.PlainCredentials) else None
 
-    def run(self, action: Callable[[BlockingChannel], Result], *, deadline: float) -> Result:
+    def run[Result](self, action: Callable[[BlockingChannel], Result], *, deadline: float) -> Result:
         """
         Run an action that is safe to repeat, reconnecting until a deadline of `time.monotonic`.
 
@@ -121,7 +119,7 @@ class _Connection:
     def is_open(self) -> bool:
         return self._channel is not None
 
-    def run(self, action: Callable[[BlockingChannel], Result]) -> Result:
+    def run[Result](self, action: Callable[[BlockingChannel], Result]) -> Result:
         """Try an action once, connecting first if necessary; any error closes the connection."""
         if not self._lock.acquire(timeout=self._attempt_seconds):
             raise TimeoutError("other threads are still waiting for the broker")
@@ -191,7 +189,7 @@ def _parse_url(url: str) -> pika.URLParameters:
     ca_file = query.pop("cacertfile", None)
     try:
         parameters = pika.URLParameters(f"{url.partition('?')[0]}?{urlencode(query)}")
-    except (ValueError, SyntaxError):  # pika reads `ssl_options`, which can hold a password, as Python
+    except ValueError, SyntaxError:  # pika reads `ssl_options`, which can hold a password, as Python
         raise malformed("the broker's URL") from None
     if ca_file is not None:
         if parts.scheme != "amqps" or "ssl_options" in query:

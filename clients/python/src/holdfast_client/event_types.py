@@ -8,7 +8,7 @@ Annotate an event as `AnyEvent`, and a type checker knows `event.data` after a t
 Nothing is validated at run time, so the types, fields and values of a later release arrive too.
 """
 
-from typing import Literal, NotRequired, TypeAlias, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from holdfast_client.events import TypedEvent
 
@@ -693,7 +693,7 @@ class WithdrawalStatusReported(TypedDict):
     bank_reason: NotRequired[str]
 
 
-AnyEvent: TypeAlias = (
+type AnyEvent = (
     TypedEvent[Literal["balance.reported"], BalanceReported]
     | TypedEvent[Literal["cancellation.rejected"], CancellationRejected]
     | TypedEvent[Literal["credit.accepted"], CreditAccepted]

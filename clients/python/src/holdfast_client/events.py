@@ -3,10 +3,7 @@
 import json
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Generic, TypeVar
-
-Type_co = TypeVar("Type_co", bound=str, covariant=True)
-Data_co = TypeVar("Data_co", covariant=True)
+from typing import Any
 
 # They carry the request's `event_id`, but report the bank's result long after the answer.
 _LATER_RESULTS = frozenset({"refund.settled", "refund.failed"})
@@ -41,15 +38,15 @@ class Event:
         return answered
 
 
-class TypedEvent(Event, Generic[Type_co, Data_co]):
+class TypedEvent[Type: str, Data](Event):
     """How a type checker sees an `Event` of one type. It has no instances; see `AnyEvent`."""
 
     @property
-    def type(self) -> Type_co:
+    def type(self) -> Type:
         raise NotImplementedError
 
     @property
-    def data(self) -> Data_co:  # type: ignore[override]
+    def data(self) -> Data:  # type: ignore[override]
         raise NotImplementedError
 
 

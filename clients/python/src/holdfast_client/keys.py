@@ -149,14 +149,14 @@ class HoldfastKeys:
             sealing = next(jwk for jwk in jwks if jwk["use"] == "enc")
             self._sealing_id = sealing["kid"]
             self._sealing = OKPKey.import_key({name: sealing[name] for name in ("kty", "crv", "x")})
-        except (ValueError, KeyError, TypeError, StopIteration, JoseError):
+        except ValueError, KeyError, TypeError, StopIteration, JoseError:
             raise BadKey(f"{path} does not hold Holdfast's public keys: {advice}") from None
 
-    def reload(self) -> "HoldfastKeys":
+    def reload(self) -> HoldfastKeys:
         """Return the keys that the file has now."""
         return HoldfastKeys(self._path)
 
-    def verify(self, headers: Mapping[str, object], body: bytes, queue: str) -> "HoldfastKeys":
+    def verify(self, headers: Mapping[str, object], body: bytes, queue: str) -> HoldfastKeys:
         """
         Return the keys that verify a message: these or, after a rotation, the file's new ones.
 
@@ -204,7 +204,7 @@ def read_json(path: StrPath, advice: str) -> Any:  # noqa: ANN401 - any JSON val
     except json.JSONDecodeError as error:
         place = f"line {error.lineno}, column {error.colno}"
         raise BadKey(f"{path} is not valid JSON: {error.msg} ({place}); {advice}") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -2,12 +2,9 @@
 
 import os
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-Value = TypeVar("Value")
 
 
-class PerProcess(Generic[Value]):
+class PerProcess[Value]:
     """One value for each process, made on first use. A child neither uses nor closes its parent's."""
 
     def __init__(self, make: Callable[[], Value]) -> None:

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Self, TypeVar, cast
+from typing import Self, cast
 
 from holdfast_client.api import Api
 from holdfast_client.broker import Broker
@@ -18,8 +18,6 @@ from holdfast_client.ordered_pool import OrderedPool
 from holdfast_client.outgoing import Outgoing, Sender, check_id
 from holdfast_client.per_process import PerProcess
 from holdfast_client.shop_file import ShopFile
-
-Result = TypeVar("Result")
 
 # Together they stay far below the API's limit of 1,000 requests in progress for a shop.
 _REQUEST_THREADS = 64
@@ -288,7 +286,7 @@ class Publisher:
             )
         return self._api
 
-    async def _await_call(self, call: Future[Result], event: Outgoing) -> Result:
+    async def _await_call[Result](self, call: Future[Result], event: Outgoing) -> Result:
         """Return the result of a thread's call. The wait for that thread counts towards the timeout."""
         result = asyncio.wrap_future(call)
         try:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
@@ -178,7 +178,9 @@ class Subscription:
     def _receive(
         self, _channel: BlockingChannel, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
     ) -> None:
-        message = Message(method.delivery_tag, properties.headers or {}, body, method.redelivered)
+        message = Message(
+            cast("int", method.delivery_tag), properties.headers or {}, body, method.redelivered
+        )
         with self._lock:
             self._held.add(message)
         self._changes.put(None)

@@ -35,7 +35,7 @@ class BankProcess:
         }
         self.process: Child | None = None
 
-    def start(self) -> "BankProcess":
+    def start(self) -> BankProcess:
         self.ready_file.unlink(missing_ok=True)
         self.process = start_process(["banks.simulated"], self.environment, self.log)
         wait_until(self.ready_file.exists, timeout_s=READY_SECONDS)

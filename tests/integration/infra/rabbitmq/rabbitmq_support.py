@@ -193,7 +193,7 @@ class Cable:
                     if not data:
                         return
                     (far if end is near else near).sendall(data)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         finally:
             near.close()

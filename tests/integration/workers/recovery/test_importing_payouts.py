@@ -24,7 +24,7 @@ from workers.payout.withdrawals import commands as payout_adoptions
 
 
 @pytest.fixture
-def lost(make_harness: HarnessFactory, bank: ListingBank) -> "LostPayout":
+def lost(make_harness: HarnessFactory, bank: ListingBank) -> LostPayout:
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop(fee_bps=0))
     seller = harness.a_seller(platform, available=10_000)

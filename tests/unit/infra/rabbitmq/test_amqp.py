@@ -3,7 +3,8 @@ import struct
 import pika
 import pytest
 
-from infra.rabbitmq.amqp import UNDECODABLE_PROPERTIES_HEADER, GuardedProperties
+from infra.rabbitmq.amqp import UNDECODABLE_PROPERTIES_HEADER, GuardedProperties, can_be_written
+from infra.rabbitmq.messages import foreign_headers
 
 
 def _with_header(field: bytes) -> bytes:
@@ -26,10 +27,16 @@ def _nested(depth: int) -> bytes:
         pytest.param(b"T" + struct.pack(">Q", 2**62), id="time in the far future"),
         pytest.param(b"d" + struct.pack(">d", float("nan")), id="not a number"),
         pytest.param(b"f" + struct.pack(">f", float("inf")), id="infinity"),
-        pytest.param(_nested(2000), id="nested 2,000 deep"),
         pytest.param(b"T" + struct.pack(">Q", 1_798_270_000_000), id="a timestamp in milliseconds"),
     ],
 )
+def test_header_with_an_odd_number_is_decoded_and_can_be_published_again(field: bytes) -> None:
+    headers = GuardedProperties().decode(_with_header(field)).headers
+    assert [*headers] == ["h"]
+    assert can_be_written(foreign_headers(headers))
+
+
+@pytest.mark.parametrize("field", [_nested(33), _nested(2000)], ids=["33 deep", "2,000 deep"])
 def test_an_undecodable_header_leaves_the_other_properties_intact(field: bytes) -> None:
     """
     Unmodified pika raises an exception on such a header and closes the connection. The redelivered
@@ -43,7 +50,7 @@ def test_an_undecodable_header_leaves_the_other_properties_intact(field: bytes) 
     # The flags and two short strings come before the table's length.
     [length] = struct.unpack_from(">I", encoded, 6)
     encoded = encoded[:6] + struct.pack(">I", length - 5) + encoded[10:]
-    with pytest.raises((ValueError, OverflowError, OSError, RecursionError)):
+    with pytest.raises(pika.exceptions.InvalidFrameError):
         pika.BasicProperties().decode(encoded)
     assert vars(GuardedProperties().decode(encoded)) == vars(sent)
 

@@ -26,7 +26,7 @@ def test_installed_pika_version_is_supported() -> None:
 
 @pytest.mark.parametrize(
     ("version", "fits"),
-    [("1.3.2", False), ("1.4.3", False), ("1.4.10", True), ("1.5.0b1", False), ("2.0.0", False), ("", False)],
+    [("1.4.4", False), ("1.5.1", False), ("1.5.10", True), ("1.6.0b1", False), ("2.0.0", False), ("", False)],
 )
 def test_only_the_tested_pika_series_is_supported(
     monkeypatch: pytest.MonkeyPatch, version: str, *, fits: bool

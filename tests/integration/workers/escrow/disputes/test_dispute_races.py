@@ -63,7 +63,7 @@ def with_retry(act: Act) -> Act:
     def try_twice() -> Any:
         try:
             return act()
-        except (LostRace, OperationalError):
+        except LostRace, OperationalError:
             return act()
 
     return try_twice

@@ -12,7 +12,7 @@ FIRST, SECOND, THIRD = CREDITS = [UUID(int=n) for n in (3, 1, 2)]
 
 
 def returns(amount, *left):
-    return plan_returns(amount, map(Returnable, CREDITS, left))
+    return plan_returns(amount, map(Returnable, CREDITS, left, strict=False))
 
 
 @pytest.mark.parametrize(
