@@ -32,7 +32,6 @@ from tests.workflow_support.schemas import group_roles
 from tests.workflow_support.shortcuts import cheap_verifier
 
 
-@dataclass(frozen=True)
 class Clock:
     """The time of a console's sessions, which a test sets."""
 
@@ -42,6 +41,7 @@ class Clock:
         return self.now
 
 
+@dataclass(frozen=True)
 class Login:
     name: str
     login: str
