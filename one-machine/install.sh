@@ -36,6 +36,7 @@ install_machine() {
     if ! is_done release; then
         commit=$(clone_commit)
         refuse_unpublished_commit "$commit"
+        require_python "$commit"
     fi
     mark_done checks
     remember commit "$commit"

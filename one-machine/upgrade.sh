@@ -39,6 +39,7 @@ upgrade_to() {
     refuse_older_commit "$commit"
     refuse_unpublished_commit "$commit"
     refuse_unknown_schema "$commit"
+    require_python "$commit"
     require_disk $environment_mib /opt/holdfast
     installed_version=$(version_in "$venv")
 

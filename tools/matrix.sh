@@ -3,7 +3,7 @@
 #
 #   tools/matrix.sh [SYSTEM…]      a SYSTEM is a suite of Debian, or SUITE:user for an ordinary user without root
 #
-# Needs root and debootstrap. Systems run beside each other, as many as there are pairs of processors. What each printed
+# Needs root, debootstrap and micromamba. Systems run beside each other, as many as there are pairs of processors. What each printed
 # lies in .local/matrix/SYSTEM.log; the results in docs/matrix.json, from which docs/reference/systems.md gets its table. It runs what is
 # committed. MATRIX_STEPS="demo test" leaves out the long suites, and the table then says "not run" for them.
 set -euo pipefail
@@ -34,8 +34,6 @@ root_of() { printf '%s/%s' "$folder" "${1/:/-}"; }
 make_root() {
     local system=$1 root=$2 suite=${1%%:*} packages=ca-certificates,make,git
     if [ -e "$root/made" ]; then return; fi
-    # An ordinary user can't install what the set-up needs of the system.
-    if [ "$system" != "$suite" ]; then packages+=,python3-venv; fi
     rm -rf --one-file-system "$root"
     debootstrap --variant=minbase --include="$packages" "$suite" "$root" "$mirror"
     # Reuse this machine's package index configuration inside the chroot.
@@ -45,6 +43,7 @@ make_root() {
     done
     install -D -m 644 -t "$root/usr/local/share/ca-certificates" /usr/local/share/ca-certificates/*.crt 2>/dev/null || true
     chroot "$root" update-ca-certificates
+    tools/add_python.sh "$root" "$(cat .python-version)"
     if [ "$system" != "$suite" ]; then chroot "$root" useradd --create-home dev; fi
     touch "$root/made"
 }

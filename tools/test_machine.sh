@@ -3,8 +3,8 @@
 # tools/test_machine.sh FOLDER 12|13
 #
 # It has systemd, the packages of docs/operate/one-machine.md, and the wheels of Holdfast's dependencies in /wheels,
-# because the booted machine has no network. Debian 12 also has Docker. Nothing of Holdfast is installed. Needs root
-# and debootstrap.
+# because the booted machine has no network. Debian 12 also has Docker. Nothing of Holdfast is installed. Needs root,
+# debootstrap and micromamba.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 root=$(realpath -m "${1:?usage: tools/test_machine.sh FOLDER 12|13}")
@@ -46,6 +46,9 @@ fi
 
 if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp -s tools/test_machine.sh "$root/made-by"; then
     install -m 644 requirements/production.lock "$root/tmp/"
+    # The tests upgrade from releases 0.10.0 and 0.12.0, which run on Debian's own Python.
+    for commit in 949f66c3 e79a9680; do git show "$commit:requirements/production.lock" > "$root/tmp/earlier-$commit.lock"; done
+    tools/add_python.sh "$root" 3.15
     inside "
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
@@ -55,10 +58,14 @@ if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp
         # The script installs this one as its last step.
         apt-get install -y -qq --no-install-recommends --download-only unattended-upgrades
         systemctl disable prometheus prometheus-alertmanager rabbitmq-server postgresql caddy ssh $container_units
-        python3 -m venv /tmp/venv
+        /usr/local/bin/python3.15 -m venv /tmp/venv
         /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
         /tmp/venv/bin/pip download --quiet hatchling --dest /wheels
-        rm -r /tmp/venv
+        python3 -m venv --clear /tmp/venv
+        for lock in /tmp/earlier-*.lock; do
+            /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r \$lock --dest /wheels
+        done
+        rm -r /tmp/venv /tmp/earlier-*.lock
         mv /tmp/production.lock /wheels/"
     cp tools/test_machine.sh "$root/made-by"
 fi

@@ -15,13 +15,13 @@ jobs:
     # Set-up installs Debian's packages as root. The tests need an init that reaps the servers which they kill,
     # and keep those servers' data in /dev/shm.
     container:
-      image: debian:12
+      image: python:3.14-slim-bookworm
       options: --init --shm-size 8g
     steps:
       - name: Install what the checkout and set-up need
         run: |
           apt-get update
-          apt-get install --yes --no-install-recommends ca-certificates git make procps python3-venv
+          apt-get install --yes --no-install-recommends ca-certificates git make procps
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
         with:

@@ -11,8 +11,8 @@ printf '[global]\\nno-index = true\\nfind-links = /wheels\\n' > /etc/pip.conf
 : > /etc/apt/sources.list
 tar -c --exclude=usr/lib/{{cni,erlang,postgresql,rabbitmq}} --exclude='usr/*bin/'{{docker,containerd}}'*' \\
     --exclude={{usr/local/bin,usr/share/{{doc,javascript,locale,man}},'libLLVM*','var/lib/apt/lists/*_*'}} \\
-    -C / bin etc lib lib64 sbin usr var/lib/{{apt,dpkg}} wheels --no-recursion tmp var/cache/apt |
-    docker import - base
+    -C / bin etc lib lib64 opt/python sbin usr var/lib/{{apt,dpkg}} wheels --no-recursion tmp var/cache/apt |
+    docker import --change 'ENV PATH=/opt/python/bin:/usr/sbin:/usr/bin' - base
 cd holdfast
 export DOCKER_BUILDKIT=1
 docker build -f holdfast/deploy/files/Dockerfile --build-arg BASE=base --tag {DEFAULT_IMAGE} .

@@ -70,7 +70,7 @@ def test_install_page_leads_to_an_order_and_a_paid_withdrawal(
     assert len(commands) <= 8
     # The first two install the packages, which the tests' own environment has.
     venv, pip, init, run, *to_the_order = commands
-    assert (venv.split()[:3], pip.split()[1]) == (["python3", "-m", "venv"], "install")
+    assert (venv.split()[:3], pip.split()[1]) == (["python3.15", "-m", "venv"], "install")
     printed = machine.run(init, types=PASSWORDS.values())
     operator_url = re.search(r"HOLDFAST_DATABASE_URL='(.+)'", printed)[1]
     assert read_file(tmp_path / "etc" / "settings.env") == {
