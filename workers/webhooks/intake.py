@@ -160,7 +160,12 @@ class _Consumer:
         if time.monotonic() >= self._refresh_at:
             self._refresh()
             self._refresh_at = time.monotonic() + _REFRESH_SECONDS
-        self._connection.process_data_events(time_limit=_REFRESH_SECONDS)
+        try:
+            self._connection.process_data_events(time_limit=_REFRESH_SECONDS)
+        except ChannelClosedByBroker:
+            # pika reports each closed channel here again, also one that only asked for a missing queue.
+            if self._channel.is_closed:
+                raise
         while self._received:
             self._record(*self._received.popitem())
 
