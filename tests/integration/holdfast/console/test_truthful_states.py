@@ -68,8 +68,8 @@ def read(browser, what, shop, id_):
     headline, _, rest = text_of(response).partition(f"{id_} {badge} ")[2].partition(" Timeline ")
     return (
         badge,
-        # A button beside the title.
-        headline.removeprefix("Record the delivery "),
+        # The buttons beside the title.
+        re.sub("^(Record the delivery ?|Refund the buyer )*", "", headline),
         re.sub(r" ?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d ", "|", rest.partition(" Details ")[0]) + "|",
     )
 
