@@ -163,7 +163,9 @@ def _check_shops_month(shop, rows, balances):
     check("way to the closing balance", balances["fees"], changes)
     # What covers money that buyers never paid is not payable, so it stays.
     never_paid = sum(item.price for order in orders for item in order.items if _is_clawed_back(order, item))
-    check("closing balances", never_paid, changes + balances["recovered"])
+    # So does what covers a refund whose buyer has recalled the transfer too.
+    recalled_refunds = sum(max(0, order.buyer.received) for order in orders if order.is_recalled)
+    check("closing balances", never_paid + recalled_refunds, changes + balances["recovered"])
 
     commission = sum(_commission(order, item) for order in orders for item in order.items)
     roundings = sum(order.roundings * len(order.items) for order in orders)
