@@ -1,4 +1,4 @@
-"""Two operators clear the to-do list and export a month's journal, in Chromium and without a shell."""
+"""Two operators clear the to-do list and export the journal, in Chromium and without a shell."""
 
 import csv
 import re
@@ -19,6 +19,8 @@ from tests.integration.holdfast.console.chores import (
     a_credit,
     add_chores,
     add_erased_seller,
+    add_overdue_delivery,
+    cart_with_a_chargeback,
     record_days,
 )
 from workers.query.operators.tasks import Overdue, TaskKind, find_tasks
@@ -162,6 +164,7 @@ def clear_cards(team):
     team.do(team.row("Follow up card refunds and chargebacks", "r-card"), "Cancel")
     team.do(team.row("Check card refunds at the provider", "operators~1"), "Dismiss")
     team.do(team.row("Cancel refunds of won disputes", "d-won"), "Cancel")
+    team.do(team.row("Find out whose card losses these are", "dp_1"), "Dismiss")
 
 
 def clear_suspense(team):
@@ -182,6 +185,7 @@ def clear_suspense(team):
 def clear_the_rest(team):
     ada = team.ada
     team.do(team.row("Follow up overdue disputes", "d-1"), "Resolve", {"Refund from s-2": "20"})
+    team.do(team.row("Follow up overdue deliveries", "A-1"), "Record the delivery")
     team.do(team.row("Check locked sellers", "s-3"), "Unlock")
     team.do(team.row("Decide on password resets", "s-forgot"), "Reset password", {"Identity check": "A call"})
     team.do(team.row("Return money to erased sellers", "s-gone"), "Claw back", {"Amount": "9.75 EUR"})
@@ -213,7 +217,7 @@ def export_journal(tab):
     today = datetime.now(UTC).date()
     tab.get_by_role("link", name="Reports").click()
     journal = tab.get_by_role("region", name="Journal")
-    journal.get_by_label("From").fill(str(today - timedelta(days=30)))
+    journal.get_by_label("From").fill(str(today - timedelta(days=60)))
     journal.get_by_label("To (inclusive)").fill(str(today))
     with tab.expect_download() as download:
         journal.get_by_role("button", name="Download journal").click()
@@ -224,6 +228,8 @@ def export_journal(tab):
 @pytest.mark.timeout(900)
 def test_two_operators_clear_every_to_do_kind_and_export_the_journal(office, open_tab):
     harness = office.harness
+    add_overdue_delivery(harness)
+    cart_with_a_chargeback(office, is_released=True)
     shop = add_chores(office)
     platform = harness.platform("lantern")
     harness.send_seller_requests(platform.enrols("s-forgot"))

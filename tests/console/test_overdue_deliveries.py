@@ -4,22 +4,17 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.console.browser import inspect, log_in
+from tests.integration.holdfast.console.chores import add_overdue_delivery
 from tests.workflow_support.links import add_link, enable_page
 from tests.workflow_support.seller_page import serving_page
-from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
-from workers.relay.reconciler import sweep
 
 
 @pytest.fixture(scope="module")
 def shop(office):
     harness = office.harness
-    shop = HandlerShop(harness, currency="EUR", fee_bps=1_000)
+    shop = add_overdue_delivery(harness)
     harness.execute("UPDATE shops SET page_name = 'Acme' WHERE shop_id = :shop", shop=shop.id)
     enable_page(harness, shop.id)
-    start_periods_at_delivery(harness, shop.id)
-    shop.entry(100_00, shop.order(100_00, order_id="A-1")["bank_reference"])
-    harness.pass_protection(shop.id, "A-1", but_for="-2 days")
-    sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _: 0)
     return shop
 
 

@@ -20,10 +20,12 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import Harness
+from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
 from workers.escrow.disputes.commands import RequestRefund
 from workers.payment.statement_entries.store import close_statements
 from workers.payout.erasure.commands import EraseSeller
 from workers.relay import days
+from workers.relay.reconciler import sweep
 
 NEW_ACCOUNT = "55779911"
 
@@ -114,6 +116,28 @@ def backdate_card_refunds(harness, order, interval):
             " WHERE details ->> 'order' = %s AND details ->> 'provider_total' IS NOT NULL",
             (interval, order["order_id"]),
         )
+
+
+def cart_with_a_chargeback(office, *, is_released):
+    shop = CardShop(office.harness, currency="EUR")
+    shop.deposit(100_00)
+    order = shop.order(splits={"a": 60_00, "b": 40_00})
+    shop.settle(line("payment", order))
+    if is_released:
+        shop.release(order)
+    shop.settle(line("chargeback", order, -40_00))
+    shop.notify(order, "dp_1", "dispute lost", 40_00)
+    return shop, order
+
+
+def add_overdue_delivery(harness):
+    """Return a shop whose paid order A-1 has missed its delivery deadline by two days."""
+    shop = HandlerShop(harness, currency="EUR", fee_bps=1_000)
+    start_periods_at_delivery(harness, shop.id)
+    shop.entry(100_00, shop.order(100_00, order_id="A-1")["bank_reference"])
+    harness.pass_protection(shop.id, "A-1", but_for="-2 days")
+    sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _: 0)
+    return shop
 
 
 def add_erased_seller(harness):

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from tests.integration.holdfast.console.chores import cart_with_a_chargeback
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import dispute_opened
@@ -86,18 +87,6 @@ def test_overdue_card_freeze_has_a_button_to_end_it(office, ada):
     page = ada.read("/todo?kind=disputes")
     assert "card refund c1, frozen as c1~" in page
     assert "End the freeze" in page
-
-
-def cart_with_a_chargeback(office, *, is_released):
-    shop = CardShop(office.harness, currency="EUR")
-    shop.deposit(100_00)
-    order = shop.order(splits={"a": 60_00, "b": 40_00})
-    shop.settle(line("payment", order))
-    if is_released:
-        shop.release(order)
-    shop.settle(line("chargeback", order, -40_00))
-    shop.notify(order, "dp_1", "dispute lost", 40_00)
-    return shop, order
 
 
 def test_freeze_that_lacks_only_its_seller_says_so_and_becomes_overdue(office, ada):
