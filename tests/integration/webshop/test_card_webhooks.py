@@ -191,9 +191,6 @@ TWO_CASES = {
         {"refund": 8_000},
         (0, 1_800, 200),
     ),
-    "two refunds name nobody": TwoCases(
-        [first(REFUNDED, 2_000, {}), second(REFUNDED, 3_000)], {"refund": 5_000}, (2_700, 1_800, 500)
-    ),
     "two lost disputes": TwoCases([first(LOST), second(LOST, 4_000)], {"chargeback": 10_000}, (0, 0, 0)),
     "a refund, and a lost dispute of the other item": TwoCases(
         [first(REFUNDED, 2_000), second(CREATED, 4_000, B), second(LOST, 4_000)],
@@ -229,9 +226,8 @@ TWO_CASES = {
 }
 
 
-@pytest.mark.release
-@pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
-def test_two_refunds_or_disputes_give_the_same_balances_in_any_sequence(shop, story):
+def play_in_every_sequence(shop, story):
+    """Return the shop's deposit, and by sequence each seller's held and available money and what ships."""
     steps = [*range(len(story.webhooks)), "release", "report"]
     runs = [Run(delivery=delivery) for delivery in permutations(steps)]
     shop.holdfast.deposit(deposit := 10_000 * len(runs))
@@ -247,13 +243,31 @@ def test_two_refunds_or_disputes_give_the_same_balances_in_any_sequence(shop, st
             shop.report(due["report"], kind, -minor)
     shop.release(*runs)
 
-    a, b, own = story.keep
     balances = shop.balances()
-    ships = ("A" if a else "") + ("B" if b else "")
     ends = {run.delivery: (*(balances[run.seller(name)] for name in "AB"), shop.ships(run)) for run in runs}
+    return deposit, ends
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
+def test_two_refunds_or_disputes_give_the_same_balances_in_any_sequence(shop, story):
+    deposit, ends = play_in_every_sequence(shop, story)
+    a, b, own = story.keep
+    ships = ("A" if a else "") + ("B" if b else "")
     assert {steps: end for steps, end in ends.items() if end != ((0, a), (0, b), ships)} == {}
     money = shop.holdfast.balances()
-    assert -money["bank_cash"] - money.get("available", 0) - deposit == own * len(runs)
+    assert -money["bank_cash"] - money.get("available", 0) - deposit == own * len(ends)
+
+
+@pytest.mark.release
+def test_two_refunds_that_name_nobody_are_shared_and_stay_frozen_unless_released_before(shop):
+    webhooks = [first(REFUNDED, 2_000, {}), second(REFUNDED, 3_000)]
+    _, ends = play_in_every_sequence(shop, TwoCases(webhooks, {"refund": 5_000}, (2_700, 1_800, 500)))
+    released = ((0, 2_700), (0, 1_800), "AB")
+    frozen = ((3_000, 0), (2_000, 0), "AB")
+    for steps, end in ends.items():
+        is_released = steps.index("release") < min(steps.index(0), steps.index(1))
+        assert end == (released if is_released else frozen), steps
     assert {row.answer for row in shop.rows(database.outbox)} == {"accepted"}
 
 

@@ -264,8 +264,10 @@ def a_file_that_a_stop_holds(world):
 
 @case("bank files left-out")
 def a_payment_that_the_signer_left_out(world):
-    file, _ = add_submitted_file(world.harness, 7_654)
-    add_debit_without_ids(world.harness, 7_654)
+    # No connector runs, so earlier cases' debits are still in suspense, and must not fit this file.
+    amount = 7_654 + world.harness.value("SELECT count(*) FROM bank_debits")
+    file, _ = add_submitted_file(world.harness, amount)
+    add_debit_without_ids(world.harness, amount)
     world.harness.execute(
         "INSERT INTO connector.transfers (end_to_end_id, amount_minor, currency, account, instant, state,"
         " message_id) VALUES (:file, 123, 'EUR', 'ACC', false, 'pending', :file)",

@@ -40,6 +40,13 @@ def _clear_data_loss(harness):
 
 
 @pytest.fixture(autouse=True)
+def _expire_proposals(harness):
+    """An open proposal to add a statement would make the next cases' files wait for it."""
+    yield
+    harness.execute("UPDATE proposals SET expires_at = now() WHERE state = 'proposed' AND expires_at > now()")
+
+
+@pytest.fixture(autouse=True)
 def _stop_what_runs():
     with RUNNING:
         yield
