@@ -13,22 +13,27 @@ from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 
 _DEBIT: Final = "l.statement_line, l.account, l.currency, l.amount_minor, l.named_file"
+_LINE: Final = """statement_line, is_credit, kind, account, currency, amount_minor, booked_on, statement_id,
+                  end_to_end_id, named_file"""
 _IN_SUSPENSE: Final = f"""
     SELECT {_DEBIT}, least(l.booked_on, s.last_day) AS day, d.received_at
     FROM bank_debits AS d
     CROSS JOIN LATERAL (
-        SELECT statement_line, is_credit, kind, account, currency, amount_minor, booked_on, statement_id,
-               end_to_end_id, named_file
-        FROM connector.lines WHERE statement_line = d.statement_line {FENCE}) AS l
+        SELECT {_LINE} FROM connector.lines WHERE statement_line = d.statement_line {FENCE}) AS l
     LEFT JOIN connector.statements AS s ON (s.account, s.statement_id) = (l.account, l.statement_id)
     WHERE {is_unmatched_debit_sql("d")} AND {IS_UNEXPLAINED}
 """
 _ON_THEIR_WAY: Final = f"""
-    SELECT {_DEBIT}, l.booked_on, NULL FROM connector.lines AS l
-    WHERE (l.told_at IS NULL OR (l.account, l.statement_id) IN (
-              SELECT account, statement_id FROM connector.statements
-              WHERE account = :account AND last_day >= :since))
-      AND {IS_UNEXPLAINED} AND NOT EXISTS (
+    SELECT {_DEBIT}, l.booked_on, NULL FROM (
+        (SELECT {_LINE} FROM connector.lines WHERE told_at IS NULL {FENCE})
+        UNION ALL
+        SELECT told.* FROM connector.statements AS s CROSS JOIN LATERAL (
+            SELECT {_LINE} FROM connector.lines
+            WHERE (account, statement_id) = (s.account, s.statement_id) AND told_at IS NOT NULL {FENCE}
+        ) AS told
+        WHERE s.account = :account AND s.last_day >= :since
+    ) AS l
+    WHERE {IS_UNEXPLAINED} AND NOT EXISTS (
           SELECT FROM banks JOIN bank_debits AS d USING (bank_id)
           WHERE d.statement_line = l.statement_line {FENCE})
 """

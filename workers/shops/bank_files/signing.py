@@ -5,7 +5,7 @@ from dataclasses import replace
 from sqlalchemy import Connection
 
 from banks.iso20022.calendar_store import find_days_by_hand
-from banks.iso20022.payments.file_store import find_sent_file
+from banks.iso20022.payments.file_store import find_file_payments, find_sent_file
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_debit
 from banks.iso20022.payments.take_store import TakenFile, find_taken_file
 from infra.postgres.engine import read_now
@@ -21,7 +21,7 @@ def can_show_payees(connection: Connection, file: str) -> bool:
 def find_open_debit(connection: Connection, file: str) -> UnexplainedDebit | None:
     """Return the oldest unexplained debit that may have paid pending payments of a file."""
     sent = find_sent_file(connection, file)
-    if sent is None:
+    if sent is None or all(payment["state"] != "pending" for payment in find_file_payments(connection, file)):
         return None
     unexplained = find_debits_of_account(connection, sent.account, since=sent.first_day)
     return find_fitting_debit(
