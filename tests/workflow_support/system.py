@@ -4,6 +4,7 @@ import base64
 import itertools
 import json
 import os
+import re
 import secrets
 import signal
 import subprocess
@@ -25,7 +26,7 @@ from holdfast.sandbox.ports import choose_ports
 from infra.postgres.roles import role_name
 from infra.rabbitmq.topology import ORPHANS_QUEUE, QUARANTINE_QUEUE, WORK_QUEUES
 from tests.workflow_support.canaries import plant, record_leaks, seen_in
-from tests.workflow_support.child_processes import Child, start_process
+from tests.workflow_support.child_processes import Child, start_process, wait_until
 from tests.workflow_support.outsider import Ed25519Key, HmacKey, Key, Shop, fresh
 from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.plain_shops import PLAIN
@@ -313,17 +314,14 @@ class System:
         return json.loads(self.holdfast(*arguments, "--json"))
 
     def holdfast(self, *arguments: str) -> str:
-        exit_code, output = self._terminal.run(arguments)
-        assert exit_code == 0, f"holdfast {' '.join(arguments)}: {output}"
-        return output
+        return _succeed(self._terminal, arguments)
 
     def holdfast_of_the_owner(self, *commands: tuple[str, ...]) -> None:
         """Run commands with all rights in the database, as `migrate` and `recover` need them."""
         terminal = Terminal(self.environment)
         try:
             for arguments in commands:
-                exit_code, output = terminal.run(arguments)
-                assert exit_code == 0, f"holdfast {' '.join(arguments)}: {output}"
+                _succeed(terminal, arguments)
         finally:
             terminal.close()
 
@@ -350,3 +348,21 @@ def sql(system, statement, *values):
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
         cursor = connection.execute(in_schema(statement), values or None)
         return cursor.fetchall() if cursor.description is not None else []
+
+
+def _succeed(terminal: Terminal, arguments: tuple[str, ...]) -> str:
+    """
+    Run a command that must succeed, and return its output.
+
+    A transfer is a finding from its submission until its account is compared, seconds later. That can begin
+    after a clean report, so `recover resume` is repeated, as the finding's remedy says.
+    """
+
+    def run() -> tuple[int, str] | None:
+        exit_code, output = terminal.run(arguments)
+        is_early = exit_code == 1 and re.search(r"with `--override transfer_not_compared=\d+`", output)
+        return None if is_early else (exit_code, output)
+
+    exit_code, output = wait_until(run, what="the accounts are compared", backs_off=True)
+    assert exit_code == 0, f"holdfast {' '.join(arguments)}: {output}"
+    return output
