@@ -15,6 +15,11 @@ _COMPILE = (
     "--allowJs",
     "--checkJs",
     "--skipLibCheck",
+    # The example is plain JavaScript, with types only for its events.
+    "--strict",
+    "false",
+    "--types",
+    "node",
     "--target",
     "es2022",
     "--module",
