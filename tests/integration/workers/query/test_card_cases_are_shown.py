@@ -5,6 +5,7 @@ import pytest
 from tests.integration.command_support.client_accounts import BY_TWO
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, order_paid
+from workers.escrow.disputes.commands import RequestRefund
 from workers.query.monitoring.gauges import read_gauges
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
@@ -159,3 +160,18 @@ def test_trace_shows_a_card_refund_from_early_notice_to_report_entry(cli, shop):
 
     shop.notify(shop.order(), "re_1", "refund refunded", 100)
     assert "several payments" in trace("re_1").err
+
+
+def test_dismissing_operators_card_refund_twice_is_logged_once_and_moves_no_money(cli, shop):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order))
+    seller = next(iter(CART))
+    shop.command(
+        RequestRefund(shop=shop.id, refund="operators~1", order=order["order_id"], parts=[f"{seller}=700"])
+    )
+    postings = shop.harness.value("SELECT count(*) FROM postings")
+    dismiss = ("refund", "dismiss", "--shop", shop.id, "--refund", "operators~1", "--why", "refunded as re_1")
+    for _ in range(2):
+        assert cli(*dismiss).exit_code == 0
+    assert shop.harness.value("SELECT count(*) FROM operator_actions WHERE action = 'refund_dismissed'") == 1
+    assert shop.harness.value("SELECT count(*) FROM postings") == postings
