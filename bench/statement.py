@@ -1,24 +1,30 @@
 """Measures a camt.053 statement's path through the ISO 20022 connector, up to the holds' release."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
+from functools import partial
 from typing import Any
 
-from installed import Holdfast, running_holdfast
+from installed import REAL_DAYS, Holdfast, running_holdfast
 from lifecycle import await_releases
-from measuring import MeasurementFailed, Stopwatch
+from measuring import Figures, MeasurementFailed, Stopwatch
 from sqlalchemy import text
 
 from clients import CURRENCY, Order, credit_of, make_order
 from holdfast.sandbox.private_bank import BANK_ID
+from holdfast.sandbox.process_states import BANK_PROCESS
 from holdfast.sandbox.variables import CONNECTOR_VARIABLE
+from infra.files import read_json_object
 
 # The account of the profile that `make up` writes.
 _ACCOUNT = "NL41MOCK0000000001"
 _BATCH_SIZE = 100
 _AT_ONCE = 5_000
+_WITH_CONNECTOR = {CONNECTOR_VARIABLE: "iso20022"}
+# A round takes most of a minute for each commit.
+_MAX_ROUNDS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,30 +38,77 @@ class Statement:
     warnings: Counter[str]
 
 
+class _Account:
+    """The bank account, which gets one statement for each of `days` days, up to today."""
+
+    def __init__(self, holdfast: Holdfast, *, days: int) -> None:
+        self._folder = holdfast.installation.bank_folder
+        self._day = datetime.now(UTC).date() - timedelta(days=days)
+        self._sequence = 0
+        self._balance_minor = 0
+        terms = ("--currency", CURRENCY, "--purpose", "clients", "--opening=0", f"--as-of={self._day}")
+        holdfast.run_approved("bank", "account", "add", BANK_ID, _ACCOUNT, *terms, "--why", "benchmark")
+
+    def deliver_statement(self, orders: Sequence[Order]) -> None:
+        """Put the next day's statement, which pays these orders, into the connector's incoming folder."""
+        self._day += timedelta(days=1)
+        self._sequence += 1
+        content = _camt_053(orders, self._day, sequence=self._sequence, opening_minor=self._balance_minor)
+        self._balance_minor += sum(order["amount"] for order in orders)
+        path = self._folder / f"statement-{self._sequence}.xml"
+        path.write_text(content, encoding="utf-8")
+        path.move_into(self._folder / "in")
+
+
 def measure_statement(*, entries: int, unmatched: int) -> Statement:
     """Hold `entries` orders, put `unmatched` other credits into suspense, then deliver the statement."""
-    day = datetime.now(UTC).date()
-    with running_holdfast(**{CONNECTOR_VARIABLE: "iso20022"}) as holdfast:
-        system, folder = holdfast.system, holdfast.installation.bank_folder
-        _register_account(holdfast, as_of=day - timedelta(days=1))
+    with running_holdfast(**_WITH_CONNECTOR) as holdfast:
+        account = _Account(holdfast, days=1)
         fill_suspense(holdfast, [credit_of(make_order()) for _ in range(unmatched)])
-        system.answers.clear()
-        orders = [make_order() for _ in range(entries)]
-        system.shop.publish("order.paid", orders, batch_size=_BATCH_SIZE)
-        system.answers.wait_for("order.held", entries)
-        system.catch_up()
-        (folder / "statement.xml").write_text(_camt_053(orders, day), encoding="utf-8")
+        orders = _hold_orders(holdfast, entries)
+        account.deliver_statement(orders)
         stopwatch = Stopwatch({})
-        (folder / "statement.xml").rename(folder / "in" / "statement.xml")
-        system.answers.wait_for("order.funded", entries)
+        holdfast.system.answers.wait_for("order.funded", entries)
         funded_seconds = stopwatch.seconds()
-        await_releases(system.answers, orders)
+        await_releases(holdfast.system.answers, orders)
         return Statement(entries, unmatched, funded_seconds, stopwatch.seconds(), holdfast.warnings())
 
 
-def _register_account(holdfast: Holdfast, *, as_of: date) -> None:
-    terms = ("--currency", CURRENCY, "--purpose", "clients", "--opening=0", f"--as-of={as_of}")
-    holdfast.run_approved("bank", "account", "add", BANK_ID, _ACCOUNT, *terms, "--why", "benchmark")
+def connector_steps(*, entries: int, rounds: int) -> Iterator[tuple[str, Callable[[], Figures]]]:
+    """Yield a step for each round, in which a statement funds `entries` orders."""
+    rounds = min(rounds, _MAX_ROUNDS)
+    # With real days no hold is released during the other commit's turn.
+    with running_holdfast(**_WITH_CONNECTOR, **REAL_DAYS) as holdfast:
+        account = _Account(holdfast, days=rounds)
+        for _ in range(rounds):
+            yield f"{entries:,} entries", partial(_fund_by_statement, holdfast, account, entries)
+
+
+def _fund_by_statement(holdfast: Holdfast, account: _Account, entries: int) -> Figures:
+    answers = holdfast.system.answers
+    connector = read_json_object(holdfast.installation.folders.state)["processes"][BANK_PROCESS]
+    account.deliver_statement(_hold_orders(holdfast, entries))
+    stopwatch = Stopwatch({"connector": connector["pid"]})
+    answers.wait_for("order.funded", 1)
+    first_seconds = stopwatch.seconds()
+    answers.wait_for("order.funded", entries)
+    figures = {
+        "the connector's CPU, s": stopwatch.cpu_seconds()["connector"],
+        "to the first `order.funded`, s": first_seconds,
+        "to the last `order.funded`, s": stopwatch.seconds(),
+    }
+    holdfast.system.catch_up()
+    return figures
+
+
+def _hold_orders(holdfast: Holdfast, count: int) -> list[Order]:
+    system = holdfast.system
+    system.answers.clear()
+    orders = [make_order() for _ in range(count)]
+    system.shop.publish("order.paid", orders, batch_size=_BATCH_SIZE)
+    system.answers.wait_for("order.held", count)
+    system.catch_up()
+    return orders
 
 
 def fill_suspense(holdfast: Holdfast, unmatched: Sequence[dict[str, Any]]) -> None:
@@ -72,7 +125,7 @@ def fill_suspense(holdfast: Holdfast, unmatched: Sequence[dict[str, Any]]) -> No
                 connection.execute(text("SELECT pg_sleep(0.2)"))
 
 
-def _camt_053(orders: Sequence[Order], day: date) -> str:
+def _camt_053(orders: Sequence[Order], day: date, *, sequence: int, opening_minor: int) -> str:
     def amount(minor: int) -> str:
         return f'<Amt Ccy="{CURRENCY}">{minor // 100}.{minor % 100:02}</Amt><CdtDbtInd>CRDT</CdtDbtInd>'
 
@@ -90,11 +143,13 @@ def _camt_053(orders: Sequence[Order], day: date) -> str:
         "</TxDtls></NtryDtls></Ntry>"
         for order in orders
     )
+    closing_minor = opening_minor + sum(order["amount"] for order in orders)
     created = f"<CreDtTm>{day}T00:00:00Z</CreDtTm>"
     return (
         '<Document xmlns="urn:iso:std:iso:20022:tech:xsd:camt.053.001.08"><BkToCstmrStmt>'
-        f"<GrpHdr><MsgId>M-1</MsgId>{created}</GrpHdr><Stmt><Id>S-1</Id><ElctrncSeqNb>1</ElctrncSeqNb>"
+        f"<GrpHdr><MsgId>M-{sequence}</MsgId>{created}</GrpHdr>"
+        f"<Stmt><Id>S-{sequence}</Id><ElctrncSeqNb>{sequence}</ElctrncSeqNb>"
         f"{created}<Acct><Id><IBAN>{_ACCOUNT}</IBAN></Id><Ccy>{CURRENCY}</Ccy></Acct>"
-        f"{balance('OPBD', 0)}{balance('CLBD', sum(order['amount'] for order in orders))}\n"
+        f"{balance('OPBD', opening_minor)}{balance('CLBD', closing_minor)}\n"
         f"{entries}</Stmt></BkToCstmrStmt></Document>"
     )
