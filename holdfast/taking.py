@@ -18,8 +18,8 @@ from banks.iso20022.payments.take_store import TakenFile
 from holdfast.approvals import store
 from holdfast.approvals.api import Operator
 from infra.postgres.states import ProposalState
-from workers.shops.bank_files.signing import find_file_to_sign
-from workers.shops.bank_files.take_commands import ConnectorRequest
+from workers.banking.files.signing import find_file_to_sign
+from workers.banking.files.take_commands import ConnectorRequest
 
 # The connector may begin to hand out a file just before the request lapses.
 PATIENCE_SECONDS: Final = request_store.LAPSE_SECONDS + 10

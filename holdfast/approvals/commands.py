@@ -15,9 +15,9 @@ from accounting.errors import CommandFailed
 from holdfast.approvals import store
 from holdfast.approvals.request_files import decrypt_files
 from holdfast.approvals.store import Proposal
+from workers.banking.files.adding_commands import AddBankFiles, require_same_terms
+from workers.banking.files.dry_runs import read_dry_run, request_dry_run, require_terms
 from workers.payout.sellers.commands import read_account
-from workers.shops.bank_files.adding_commands import AddBankFiles, require_same_terms
-from workers.shops.bank_files.dry_runs import read_dry_run, request_dry_run, require_terms
 
 # Other commands' files are secrets, and are never disclosed.
 REGISTER_AN_ACCOUNT: Final = frozenset({"shop destination add", "seller destination add"})

@@ -22,7 +22,7 @@ from tests.workflow_support.by_hand import BankByHand, zipped
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.iso_connector import TABLES, Died, dying_at, written
-from workers.shops.bank_files.adding_commands import AddBankFiles
+from workers.banking.files.adding_commands import AddBankFiles
 
 PLACES = [
     *(f"bank files add: {place}" for place in read_named_points().places_of_a_step),

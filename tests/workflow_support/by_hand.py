@@ -20,7 +20,7 @@ from banks.iso20022.profile import read_profile
 from banks.iso20022.server import watch_journal
 from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import PROFILE, Bank
-from workers.shops.bank_files.adding_commands import AddBankFiles
+from workers.banking.files.adding_commands import AddBankFiles
 
 _POLL_SECONDS = 0.02
 

@@ -13,8 +13,8 @@ from banks.iso20022.server import watch_journal
 from holdfast.taking import SentRequest
 from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import PROFILE, Connector
-from workers.shops.bank_files.commands import ResolveBankFile
-from workers.shops.bank_files.take_commands import TakePayments
+from workers.banking.files.commands import ResolveBankFile
+from workers.banking.files.take_commands import TakePayments
 
 PROFILE_BY_HAND = PROFILE.replace("every_seconds = 1\n", "").replace("[bank]\n", "[bank]\nby_hand = true\n")
 TAKE_PLACES = [

@@ -22,7 +22,7 @@ _TESTS_OF_HANDLERS = (
     "integration/workers/ordering",
     "integration/workers/payment",
     "integration/workers/payout",
-    "integration/workers/shops/bank_files",
+    "integration/workers/banking/files",
 )
 # The first prefix that matches a module decides.
 _PROCESS_OF = {

@@ -33,9 +33,9 @@ from accounting.day_close.store import (
 from accounting.reconciliation.store import OperatingAccount
 from infra.postgres.engine import lift_time_outs
 from infra.settings import PausePayoutsOn
+from workers.banking.files.awaited_debits import leave_out_waiting
+from workers.banking.files.statement_gaps import sum_awaited_payments
 from workers.payout.pauses.store import pause_all
-from workers.shops.bank_files.awaited_debits import leave_out_waiting
-from workers.shops.bank_files.statement_gaps import sum_awaited_payments
 
 log = structlog.get_logger(__name__)
 

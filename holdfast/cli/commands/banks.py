@@ -29,7 +29,7 @@ from holdfast.taking import SentRequest, send_request
 from infra.files import write_whole
 from infra.rabbitmq.access import bank_user, permission_definitions
 from infra.settings import read_schema
-from workers.shops.bank_accounts.commands import (
+from workers.banking.accounts.commands import (
     AddBankAccount,
     AssignCash,
     ChoosePayoutAccount,
@@ -37,9 +37,9 @@ from workers.shops.bank_accounts.commands import (
     ConfirmQuietDays,
     EndBankAccount,
 )
-from workers.shops.bank_accounts.store import find_accounts_with_cash
-from workers.shops.bank_files.adding_commands import AddBankFiles
-from workers.shops.bank_files.commands import (
+from workers.banking.accounts.store import find_accounts_with_cash
+from workers.banking.files.adding_commands import AddBankFiles
+from workers.banking.files.commands import (
     CancelHeldPayments,
     ConfirmBankList,
     DeclareFilesLost,
@@ -48,10 +48,10 @@ from workers.shops.bank_files.commands import (
     ResolveBankFile,
     RetryBankFile,
 )
-from workers.shops.bank_files.debit_commands import ReviewPayees
-from workers.shops.bank_files.left_out_commands import FailLeftOutPayments
-from workers.shops.bank_files.signing import find_file_to_sign
-from workers.shops.bank_files.take_commands import TakePayments
+from workers.banking.files.debit_commands import ReviewPayees
+from workers.banking.files.left_out_commands import FailLeftOutPayments
+from workers.banking.files.signing import find_file_to_sign
+from workers.banking.files.take_commands import TakePayments
 from workers.shops.keys.commands import AddBankKey, ExpireBankKey, RevokeBankKey, describe_keys
 from workers.shops.store import is_bank
 

@@ -4,11 +4,11 @@ import typer
 
 from holdfast.cli.commands.lists import list_suspense
 from holdfast.cli.running import add_command
+from workers.banking.files.debit_commands import MatchFile
 from workers.payment.statement_entries import commands
 from workers.payment.statement_entries.refund_commands import MatchRefund
 from workers.payment.statement_entries.return_commands import MatchReturn
 from workers.payout.refunds.commands import ResolveCreditReturn
-from workers.shops.bank_files.debit_commands import MatchFile
 
 app = typer.Typer(
     help="Resolve bank credits and debits that match no order or transfer.", no_args_is_help=True

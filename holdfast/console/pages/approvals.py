@@ -28,11 +28,11 @@ from holdfast.console.formats import capitalized, link_to
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import Call, PageError, Visit, page, redirect
 from infra.postgres.states import ProposalState
+from workers.banking.files.left_out_commands import FailLeftOutPayments
+from workers.banking.files.signing import can_show_payees
 from workers.query.operators.activity import find_proposals, has_logged_action
 from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
 from workers.query.operators.proposal_lists import BatchList, find_done, find_list
-from workers.shops.bank_files.left_out_commands import FailLeftOutPayments
-from workers.shops.bank_files.signing import can_show_payees
 
 # How long a page waits for the `approvals` process before it shows the request as queued.
 WAIT_SECONDS: Final = 5.0

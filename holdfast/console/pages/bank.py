@@ -14,12 +14,12 @@ from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from banks.iso20022.payments.take_store import find_stopped_takes
 from holdfast.console.web import PageError, Visit, page
+from workers.banking.files.signing import find_file_to_sign, find_open_debit
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.query.listing.paging import Page
 from workers.query.operators.by_hand import find_payments_to_take
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.shops.deposits import find_missing_deposits
-from workers.shops.bank_files.signing import find_file_to_sign, find_open_debit
 
 _DAYS_A_PAGE: Final = 14
 _FILES_A_PAGE: Final = 15

@@ -8,12 +8,12 @@ from starlette.responses import Response
 
 from banks.iso20022.payments.file_store import find_origin
 from holdfast.console.web import Visit, page
+from workers.banking.files.payer_commands import ShowPayer
 from workers.query.listing.paging import page_of
 from workers.query.operators.form_figures import find_waiting_settlements
 from workers.query.receipts.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 from workers.query.records.orders import recent_since
 from workers.query.shops.deposits import find_missing_deposits
-from workers.shops.bank_files.payer_commands import ShowPayer
 
 _A_PAGE: Final = 20
 # In the name of a split credit's part, this follows the whole entry's name.

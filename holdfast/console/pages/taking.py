@@ -10,9 +10,9 @@ from banks.iso20022.formats.pain001 import ShownPayment
 from banks.iso20022.payments.file_store import find_file_payments
 from holdfast.console.web import PageError, Visit, page, redirect
 from holdfast.taking import send_request
+from workers.banking.files.signing import can_show_payees, find_file_to_sign
+from workers.banking.files.take_commands import ShowPayees, TakePayments
 from workers.payout.gate.store import find_open_transfers_by_id
-from workers.shops.bank_files.signing import can_show_payees, find_file_to_sign
-from workers.shops.bank_files.take_commands import ShowPayees, TakePayments
 
 # Below the time after which proxies give up on a response.
 _WAIT_SECONDS: Final = 20.0

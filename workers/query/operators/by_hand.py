@@ -11,8 +11,8 @@ from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments.take_store import WaitingPayments, find_waiting_payments
 from infra.postgres.engine import read_now
 from infra.postgres.references import comparable_sql
+from workers.banking.accounts.store import QUIET_DAYS_CONFIRMED
 from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
-from workers.shops.bank_accounts.store import QUIET_DAYS_CONFIRMED
 
 
 @dataclass(frozen=True, slots=True)

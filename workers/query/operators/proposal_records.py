@@ -25,6 +25,7 @@ from infra.postgres import tables
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
 from ledger.references import comparable
+from workers.banking.files.debit_store import find_debits_in_suspense
 from workers.escrow.carry_over.review import DOUBTS_SHOWN, review_sellers
 from workers.escrow.clawbacks.store import find_named_clawback
 from workers.escrow.interruptions.decisions import ALL_SHOPS
@@ -39,7 +40,6 @@ from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.shops.balances import find_open_disputes, read_shop_balances
 from workers.query.shops.shop_list import find_shops
-from workers.shops.bank_files.debit_store import find_debits_in_suspense
 
 # The most items of one list that are shown; the rest are counted.
 _SHOWN: Final = 20

@@ -36,6 +36,7 @@ from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_s
 from infra.postgres.engine import read_now
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
+from workers.banking.files.awaited_debits import sum_awaited_debits
 from workers.escrow.disputes.operator_store import UNMADE_CARD_REFUNDS
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
@@ -51,7 +52,6 @@ from workers.query.operators.by_hand import (
 from workers.query.records.disputes import has_deduction_sql, lacks_line_sql
 from workers.query.records.unnamed_losses import OPEN_UNNAMED_LOSSES
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
-from workers.shops.bank_files.awaited_debits import sum_awaited_debits
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
 COUNT_AT_MOST: Final = 1_000

@@ -36,12 +36,12 @@ from infra.postgres.tables import (
     settlements,
 )
 from ledger.ids import OrderId, ShopId
+from workers.banking.files.debit_store import find_debits_in_suspense
 from workers.query.listing.filters import equal_to
 from workers.query.listing.paging import follows
 from workers.query.receipts.quoted_orders import QuotedOrder, QuotingEntry, find_quoted_orders
 from workers.query.receipts.reference_hints import likeness
 from workers.query.receipts.returned_transfers import QuotingCredit, SentTransfer, find_returned_transfers
-from workers.shops.bank_files.debit_store import find_debits_in_suspense
 
 _HINTS: Final = 5
 _ALWAYS: Final = datetime.fromtimestamp(0, UTC)

@@ -22,9 +22,9 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.takes import PROFILE_BY_HAND
+from workers.banking.files.adding_commands import AddBankFiles
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, TransferInstruction
-from workers.shops.bank_files.adding_commands import AddBankFiles
 
 __all__ = ["environment", "running"]
 

@@ -24,7 +24,7 @@ from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import die, written
-from workers.shops.bank_files.commands import ConfirmBankList, DiscardBankFile
+from workers.banking.files.commands import ConfirmBankList, DiscardBankFile
 
 A = "a" * 32
 B = "b" * 32

@@ -8,8 +8,8 @@ from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, statement_data
+from workers.banking.accounts.commands import AddBankAccount
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
-from workers.shops.bank_accounts.commands import AddBankAccount
 
 
 def test_silent_statement_feed_or_unconfirmed_payment_creates_a_to_do(bank, harness):

@@ -42,7 +42,7 @@ from tests.workflow_support.takes import (
     take,
     unknown_files,
 )
-from workers.shops.bank_files.take_commands import ShowPayees, TakePayments
+from workers.banking.files.take_commands import ShowPayees, TakePayments
 
 __all__ = ["environment", "running"]
 

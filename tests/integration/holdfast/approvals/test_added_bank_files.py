@@ -19,7 +19,7 @@ from tests.workflow_support.iso_connector import written
 from tests.workflow_support.schemas import group_roles
 from tests.workflow_support.statement_files import OTHER_BUYER
 from tests.workflow_support.true_bank import DAYS, Ids, TrueBank
-from workers.shops.bank_files.adding_commands import AddBankFiles
+from workers.banking.files.adding_commands import AddBankFiles
 
 TEXT = "ACME-100001 <script>alert(1)</script> from Erika Mustermann"
 CREDIT = iso.Entry("200.00", text=[TEXT], servicer_reference="B-1")

@@ -13,10 +13,10 @@ from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import statement_closed, statement_data
 from tests.workflow_support.takes import connector_by_hand, switch, take
+from workers.banking.accounts.commands import ConfirmQuietDays
 from workers.exporter import by_hand
 from workers.exporter.todo import read_todo_gauges
 from workers.query.operators.tasks import Overdue, Task, TaskKind
-from workers.shops.bank_accounts.commands import ConfirmQuietDays
 
 HOUR = 3_600
 FRIDAY = date(2026, 12, 11)

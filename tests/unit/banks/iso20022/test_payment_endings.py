@@ -7,7 +7,7 @@ import pytest
 from banks.iso20022.calendars import StatementCalendar
 from banks.iso20022.ibans import is_other_account
 from banks.iso20022.payments.lapsing import first_day_to_cancel
-from workers.shops.bank_files.awaited_debits import waits_until
+from workers.banking.files.awaited_debits import waits_until
 
 TARGET = StatementCalendar(None, every_business_day=True).days
 SENT = "DE89370400440532013000"

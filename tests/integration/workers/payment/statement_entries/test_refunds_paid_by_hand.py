@@ -36,11 +36,11 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
+from workers.banking.files.awaited_debits import sum_awaited_debits
 from workers.payment.statement_entries.commands import BookCharge
 from workers.payment.statement_entries.refund_commands import MatchRefund
 from workers.payout.refunds.commands import RetryRefund
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
-from workers.shops.bank_files.awaited_debits import sum_awaited_debits
 
 __all__ = ["broker_url"]
 

@@ -26,9 +26,9 @@ from tests.workflow_support.events import (
 from tests.workflow_support.iso_connector import PROFILE, Bank
 from tests.workflow_support.iso_files import OURS
 from tests.workflow_support.statement_files import entry, statement, tx
+from workers.banking.accounts.commands import AddBankAccount, ChooseReceivingAccount, EndBankAccount
 from workers.query.service.payment_instructions import find_payment_instructions
 from workers.query.service.snapshots import Snapshots
-from workers.shops.bank_accounts.commands import AddBankAccount, ChooseReceivingAccount, EndBankAccount
 
 HOLDER = "Müller & Söhne <Treuhand>"
 

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from tests.integration.workers.shops.bank_files.marketplace import debit, pauses
+from tests.integration.workers.banking.files.marketplace import debit, pauses
 from tests.workflow_support.iso_connector import publish
 
 

@@ -12,7 +12,7 @@ from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from ledger.references import comparable
 from ledger.statement_order import in_order
-from workers.shops.bank_accounts.store import QUIET_DAYS_CONFIRMED
+from workers.banking.accounts.store import QUIET_DAYS_CONFIRMED
 
 
 @dataclass(frozen=True, slots=True)

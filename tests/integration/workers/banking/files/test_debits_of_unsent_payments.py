@@ -4,7 +4,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.integration.workers.shops.bank_files.marketplace import debit
+from tests.integration.workers.banking.files.marketplace import debit
 from tests.workflow_support.events import fresh
 from tests.workflow_support.iso_connector import die
 from workers.payout.ids import end_to_end_id_of, payout_id_of

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from banks.iso20022.calendar_store import save_calendar
-from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import die
 

@@ -15,9 +15,9 @@ from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_fil
 from banks.iso20022.payments.lapsing import WAITING_BUSINESS_DAYS, first_day_to_cancel
 from banks.iso20022.statements.coverage import find_missing_statement
 from banks.iso20022.statements.decision_store import find_waiting_assignments
-from workers.shops.bank_files.awaited_store import find_awaited_statements
-from workers.shops.bank_files.debit_store import find_debits_of_account
-from workers.shops.bank_files.gap_store import find_last_known_day
+from workers.banking.files.awaited_store import find_awaited_statements
+from workers.banking.files.debit_store import find_debits_of_account
+from workers.banking.files.gap_store import find_last_known_day
 
 QUIET_DAYS: Final = "this bank has no statement on a quiet day: check that you have its newest"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.workers.shops.bank_files.marketplace import ACCOUNTS, EVIDENCE, SALES, debit
+from tests.integration.workers.banking.files.marketplace import ACCOUNTS, EVIDENCE, SALES, debit
 from tests.workflow_support import iso_files as iso
 from workers.query.operators.tasks import TaskKind
 

@@ -23,9 +23,9 @@ from banks.iso20022.statements import decision_store, reading_store
 from banks.iso20022.statements.decisions import OurTransfer, paid_by_batch
 from infra.postgres.deployment import Gate
 from ledger.names import is_same_person
+from workers.banking.files.commands import FileArgument
+from workers.banking.files.debit_store import find_debits_in_suspense
 from workers.payment.statement_entries import suspense_store
-from workers.shops.bank_files.commands import FileArgument
-from workers.shops.bank_files.debit_store import find_debits_in_suspense
 
 _PAYMENT_HELP: Final = "A payment's id, as `bank files show` lists it; repeatable."
 # The actions by which an operator decides where a file goes.

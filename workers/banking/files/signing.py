@@ -9,8 +9,8 @@ from banks.iso20022.payments.file_store import find_file_payments, find_sent_fil
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_debit
 from banks.iso20022.payments.take_store import TakenFile, find_taken_file
 from infra.postgres.engine import read_now
-from workers.shops.bank_files.awaited_store import find_awaited_statements
-from workers.shops.bank_files.debit_store import find_debits_of_account
+from workers.banking.files.awaited_store import find_awaited_statements
+from workers.banking.files.debit_store import find_debits_of_account
 
 
 def can_show_payees(connection: Connection, file: str) -> bool:

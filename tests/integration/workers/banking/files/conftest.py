@@ -1,6 +1,6 @@
 import pytest
 
-from tests.integration.workers.shops.bank_files.marketplace import (
+from tests.integration.workers.banking.files.marketplace import (
     Marketplace,
     RestartableBank,
     open_connector,

@@ -14,7 +14,7 @@ from banks.iso20022.payments.completeness_store import Proof, record_proof
 from infra.postgres.namespace import use_schema
 from infra.postgres.roles import role_name
 from infra.settings import read_schema
-from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, debit
+from tests.integration.workers.banking.files.marketplace import EVIDENCE, debit
 from tests.workflow_support.iso_connector import die, publish
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.recovery import commands, restore_reconciliation

@@ -19,7 +19,7 @@ from banks.iso20022.calendar_store import find_paying_calendar
 from banks.iso20022.calendars import BankDays
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_files
 from infra.postgres.engine import read_now
-from workers.shops.bank_files.debit_store import find_debits_in_suspense, find_unbooked_assignments
+from workers.banking.files.debit_store import find_debits_in_suspense, find_unbooked_assignments
 
 # Shorter than the week after which a statement's day is no longer recorded.
 _LONGEST_WAIT: Final = timedelta(days=6)

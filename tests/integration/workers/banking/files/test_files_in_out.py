@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import die
 from workers.query.operators.tasks import TaskKind

@@ -22,13 +22,13 @@ from ledger.references import comparable
 from schemas.bank_numbers import STRICT_BIC
 from schemas.fields import MAX_AMOUNT_MINOR
 from schemas.unicode_text import is_nameable
+from workers.banking.accounts import store
 from workers.payment.statement_entries.operating_accounts import (
     assign_cash,
     count_since_opening,
     explain_waiting,
 )
 from workers.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
-from workers.shops.bank_accounts import store
 from workers.shops.collection.commands import require_attribution
 from workers.shops.collection.store import find_collection_account, lock_ownership
 

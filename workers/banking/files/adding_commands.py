@@ -19,7 +19,7 @@ from banks.iso20022.added.members import EXPORT_LESS, MAX_BYTES, plain_name
 from banks.iso20022.added.preview import PATIENCE_SECONDS, MemberPreview, Totals, describe_other_account
 from banks.iso20022.added.store import AddedFile
 from infra.postgres.deployment import Gate
-from workers.shops.bank_files.dry_runs import read_dry_run, request_dry_run
+from workers.banking.files.dry_runs import read_dry_run, request_dry_run
 
 _ADD_AGAIN: Final = "nothing is booked: add the file again"
 

@@ -6,7 +6,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from accounting.errors import CommandFailed
 from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.formats.pain001 import read_payment_file
-from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.by_hand import answering_dry_runs
 from tests.workflow_support.takes import ask, downloads, switch
 

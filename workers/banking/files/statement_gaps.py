@@ -17,8 +17,8 @@ from sqlalchemy import Connection
 from accounting.reconciliation.store import OperatingAccount, find_operating_accounts
 from banks.iso20022.calendar_store import find_paying_calendar
 from infra.postgres.engine import read_now
-from workers.shops.bank_files.awaited_debits import waits_until
-from workers.shops.bank_files.gap_store import SettledStatement, find_settled_statements, sum_payable
+from workers.banking.files.awaited_debits import waits_until
+from workers.banking.files.gap_store import SettledStatement, find_settled_statements, sum_payable
 
 
 @dataclass(frozen=True, slots=True)

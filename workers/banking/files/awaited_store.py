@@ -8,7 +8,7 @@ from sqlalchemy import Connection, text
 
 from banks.iso20022.added.members import plain_name
 from banks.iso20022.added.store import unread_files_sql
-from workers.shops.bank_files.adding_commands import AddBankFiles
+from workers.banking.files.adding_commands import AddBankFiles
 
 # One statement, so that a file which is approved meanwhile is seen in one of its two parts.
 _AWAITED: Final = f"""

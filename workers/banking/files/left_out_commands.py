@@ -21,12 +21,12 @@ from banks.iso20022.payments.file_store import FilePayment, SentFile
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit
 from banks.iso20022.payments.left_out import choose_by_amount, may_be_another_choice, pair_debits
 from infra.postgres.deployment import Gate
+from workers.banking.files.commands import FileArgument, fail_payments
+from workers.banking.files.debit_commands import lock_debit, queue_assignment
+from workers.banking.files.debit_store import find_bank_of_debit, find_debits_of_account
+from workers.banking.files.safeguards import require_no_debit, require_statements
 from workers.payout.gate.reports import describe_transfers
 from workers.payout.gate.store import find_open_transfers_by_id
-from workers.shops.bank_files.commands import FileArgument, fail_payments
-from workers.shops.bank_files.debit_commands import lock_debit, queue_assignment
-from workers.shops.bank_files.debit_store import find_bank_of_debit, find_debits_of_account
-from workers.shops.bank_files.safeguards import require_no_debit, require_statements
 
 _SAME_SUM: Final = (
     "another choice of payments can have the same sum, so the debit does not prove this one. With the wrong"

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.banks.iso20022.journal_backups import back_up, restore
-from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.iso_connector import die, shown
 from tests.workflow_support.takes import TAKE_PLACES, ask, downloads, switch
 

@@ -25,14 +25,14 @@ from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
 from infra.postgres.deployment import Gate
 from schemas.fields import format_rfc3339
-from workers.payout.gate.checks import check_now
-from workers.payout.gate.store import find_open_transfers_by_id
-from workers.shops.bank_files.safeguards import (
+from workers.banking.files.safeguards import (
     QUIET_DAYS,
     find_obstacle_to_lapse,
     require_no_debit,
     require_statements,
 )
+from workers.payout.gate.checks import check_now
+from workers.payout.gate.store import find_open_transfers_by_id
 
 FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
 

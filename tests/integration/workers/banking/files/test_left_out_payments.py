@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
-from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit, pauses
+from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit, pauses
 from tests.workflow_support.iso_connector import die, shown
 from tests.workflow_support.takes import ask, downloads, switch
 from workers.query.operators.tasks import TaskKind

@@ -1,0 +1,1 @@
+"""Operator commands for banks: their accounts, and the payment files and statements that operators handle."""
