@@ -43,15 +43,15 @@ RULES = (
 UNIT_TESTS = Path("tests/unit")
 # The tests of a/x.py are in a/test_x.py under UNIT_TESTS, and in these files.
 EXTRA_TESTS = {
-    "ledger/card_outlook.py": [
-        "ledger/test_unnamed_losses.py",
+    "ledger/cards/outlook.py": [
+        "ledger/cards/test_unnamed_losses.py",
         "workers/escrow/notices/test_when_freezes_end.py",
     ],
-    "ledger/card_totals.py": ["ledger/test_unnamed_losses.py"],
+    "ledger/cards/totals.py": ["ledger/cards/test_unnamed_losses.py"],
     "ledger/commission.py": ["ledger/test_named_fees.py"],
     "workers/escrow/clawbacks/decisions.py": ["ledger/test_named_fees.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
-    "workers/escrow/notices/decisions.py": ["ledger/test_unnamed_losses.py"],
+    "workers/escrow/notices/decisions.py": ["ledger/cards/test_unnamed_losses.py"],
     "workers/payout/withdrawals/batches/decisions.py": [
         "workers/payout/withdrawals/batches/test_reasons.py",
         "workers/payout/withdrawals/reviews/test_decisions.py",

@@ -1,5 +1,5 @@
 """
-The rule of `ledger.card_cases.attribute_loss` in SQL: what each seller bears through an order's cases.
+The rule of `ledger.cards.cases.attribute_loss` in SQL: what each seller bears through an order's cases.
 
 `tests/integration/accounting/test_case_losses_parity.py` compares the two versions.
 """
@@ -51,7 +51,7 @@ def _in_turn(available: str, wanted: str) -> str:
 
 
 def _reduced_lines_sql(rooms: str, lines: Mapping[str, str], loss: str) -> str:
-    """SQL for `ledger.card_cases.reduce_lines` of the table `cases`."""
+    """SQL for `ledger.cards.cases.reduce_lines` of the table `cases`."""
     refunds = f"({lines['refunds_minor']} - standing.assigned_refunds)"
     chargebacks = f"{lines['chargebacks_minor']} - standing.assigned_chargebacks"
     return f"""

@@ -200,7 +200,7 @@ _OF_SELLERS: Final = f"""
     ) AS rest
     WHERE lost.minor > 0
 """
-# The rule of `ledger.card_totals`, stated again from the rows. `lost` is what is deducted beyond the declared
+# The rule of `ledger.cards.totals`, stated again from the rows. `lost` is what is deducted beyond the declared
 # refunds. Sellers bear it, up to the order's amount, except what does not fit the named ones. Each share may
 # be rounded twice. An order whose losses wait for cover is only checked for adding up.
 _CARD_LOSSES_COUNT_ONCE = f"""

@@ -15,7 +15,7 @@ from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
-from ledger.card_cases import NOTICE_EXPIRY_DAYS
+from ledger.cards.cases import NOTICE_EXPIRY_DAYS
 from ledger.ids import OrderId, ShopId
 from ledger.waiting import Why
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY

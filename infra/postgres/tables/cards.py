@@ -17,7 +17,7 @@ from sqlalchemy import (
 from sqlalchemy.dialects.postgresql import JSON, JSONB
 
 from infra.postgres.tables.columns import is_one_of, metadata, moment
-from ledger.card_cases import CaseKind, CaseOutcome
+from ledger.cards.cases import CaseKind, CaseOutcome
 from ledger.states import LineState
 
 # A shop's account at a payment provider.
@@ -203,7 +203,7 @@ losses = Table(
     # What the card dispute with this id directs to each seller: as requested, and as booked.
     Column("dispute_shares", JSON, nullable=True),
     Column("booked_dispute_shares", JSON, nullable=True),
-    # The `ledger.card_cases.Case` that follows from the notices with this id: as requested, and as booked.
+    # The `ledger.cards.cases.Case` that follows from the notices with this id: as requested, and as booked.
     # The booked amount leaves out what is assigned under this id.
     Column("card_case", JSONB, nullable=True),
     Column("booked_card_case", JSONB, nullable=True),

@@ -63,7 +63,7 @@ payments = Table(
     Column("provider_reference", Text, nullable=True),
     Column("settled_by", Uuid, nullable=True),
     # What the provider's lines leave over: the buyer's surplus, or the shop's cost if negative. Null until
-    # the order is first booked by its totals; see `ledger.card_totals`.
+    # the order is first booked by its totals; see `ledger.cards.totals`.
     Column("card_rest_minor", BigInteger, nullable=True),
     # A provider's reference is unique; also finds the order of a settlement's line.
     Index(

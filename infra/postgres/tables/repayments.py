@@ -169,7 +169,7 @@ taken_parts = Table(
     moment("returned_at", nullable=True),
     Column("released_minor", BigInteger, nullable=True),
     Column("owed_minor", Numeric(38, 0), nullable=True),
-    # It counts as a refund: see `ledger.card_refunds`. Written once, so that past periods stay.
+    # It counts as a refund: see `ledger.cards.refunds`. Written once, so that past periods stay.
     Column("is_provider_refund", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
     CheckConstraint(

@@ -11,7 +11,7 @@ from sqlalchemy import text
 
 from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.notices import case_sql, unassigned_case_sql
-from ledger.card_cases import (
+from ledger.cards.cases import (
     Case,
     CaseKind,
     CaseOutcome,

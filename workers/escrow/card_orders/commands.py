@@ -19,7 +19,7 @@ from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
-from ledger.card_totals import decide_position
+from ledger.cards.totals import decide_position
 from ledger.commission import fee_of_portion
 from ledger.ids import derive_id, refund_clawback_id
 from ledger.postings import PostingKind

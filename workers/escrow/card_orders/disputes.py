@@ -12,7 +12,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate, find_disputes_direct_since
 from infra.rabbitmq.topology import ESCROW_RELEASE
-from ledger.card_totals import divide_awaited
+from ledger.cards.totals import divide_awaited
 from ledger.ids import SellerId
 from schemas.disputes import DisputeOpened
 from workers.escrow.card_orders import store

@@ -1,5 +1,5 @@
 """
-Divide a card order's chargeback among its sellers, as `ledger.card_totals.divide_chargeback` decides.
+Divide a card order's chargeback among its sellers, as `ledger.cards.totals.divide_chargeback` decides.
 
 Held and released money count alike, and each change is divided anew from the whole chargeback. The shares
 therefore depend neither on the order of events nor on the parts in which the provider reports them.
@@ -15,8 +15,8 @@ from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
-from ledger.card_refunds import SellerLoss, divide_refunds
-from ledger.card_totals import divide_chargeback
+from ledger.cards.refunds import SellerLoss, divide_refunds
+from ledger.cards.totals import divide_chargeback
 from ledger.ids import SellerId
 from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks

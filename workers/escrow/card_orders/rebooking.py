@@ -20,7 +20,7 @@ from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import AccountKind
-from ledger.card_totals import decide_position
+from ledger.cards.totals import decide_position
 from ledger.ids import derive_id
 from workers.business_keys import ShopCurrency
 from workers.escrow.card_orders import store

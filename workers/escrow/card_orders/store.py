@@ -16,7 +16,7 @@ from accounting.reconciliation.settlement_store import is_replaced_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import losses
-from ledger.card_cases import Case
+from ledger.cards.cases import Case
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.business_keys import OrderKey
 

@@ -10,7 +10,7 @@ from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
-from ledger.card_totals import find_unnamed_loss
+from ledger.cards.totals import find_unnamed_loss
 from workers.escrow.card_orders import store, unnamed_loss_store
 from workers.escrow.card_orders.store import Loss
 from workers.escrow.card_orders.unnamed_loss_store import ListedLoss

@@ -8,7 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection, exists, select, update
 
 from infra.postgres.tables import card_notices, disputes
-from ledger.card_cases import CaseOutcome
+from ledger.cards.cases import CaseOutcome
 from ledger.ids import OrderId, ShopId
 from ledger.states import DisputeState
 from workers.escrow.disputes.store import DisputedOrder, mark_resolved

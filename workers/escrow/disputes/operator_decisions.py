@@ -7,7 +7,7 @@ from itertools import count
 from typing import Final
 
 from accounting.amounts import money
-from ledger.card_cases import Case, CaseKind, CaseOutcome
+from ledger.cards.cases import Case, CaseKind, CaseOutcome
 from workers.ordering.lost_decision_store import OperatorDecision, Origin
 
 # The action log's name for each kind of decision.

@@ -4,7 +4,7 @@ from accounting.facts import awaits_delivery_sql, is_funded_sql, is_open_hold_sq
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql
-from ledger.card_cases import NOTICE_EXPIRY_DAYS
+from ledger.cards.cases import NOTICE_EXPIRY_DAYS
 from workers.escrow.interruptions.store import due_at_sql
 
 

@@ -1,7 +1,7 @@
 """
 Pure rules for notices: what a case's notices add up to, and which held money it freezes.
 
-A notice never declares a refund; only the provider's report deducts. `ledger.card_cases` says who bears it.
+A notice never declares a refund; only the provider's report deducts. `ledger.cards.cases` says who bears it.
 """
 
 from collections import defaultdict
@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import structs
 
-from ledger.card_cases import (
+from ledger.cards.cases import (
     Case,
     CaseKind,
     CaseOutcome,
@@ -24,8 +24,8 @@ from ledger.card_cases import (
     match_declared,
     match_lines,
 )
-from ledger.card_outlook import Outlook, find_fully_charged_sellers, is_loss_shared
-from ledger.card_totals import Totals, find_deductions
+from ledger.cards.outlook import Outlook, find_fully_charged_sellers, is_loss_shared
+from ledger.cards.totals import Totals, find_deductions
 from ledger.ids import SellerId
 from ledger.money import share_out
 from schemas.reasons import Reason

@@ -17,7 +17,7 @@ from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
-from ledger.card_cases import Case
+from ledger.cards.cases import Case
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState, HoldState

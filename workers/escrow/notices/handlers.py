@@ -17,7 +17,7 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
-from ledger.card_cases import CaseKind, CaseOutcome
+from ledger.cards.cases import CaseKind, CaseOutcome
 from ledger.ids import SellerId, key_id
 from schemas.notices import NoticeReported
 from schemas.outgoing import NoticeAccepted, NoticeRejected

@@ -14,7 +14,7 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import card_notices, payments, shops
-from ledger.card_cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
+from ledger.cards.cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
 from ledger.ids import ShopId, key_id
 from schemas.notices import NoticeReported
 from workers.business_keys import OrderKey

@@ -13,7 +13,7 @@ from datetime import timedelta
 from typing import Final
 from uuid import UUID
 
-from ledger.card_totals import Position, decide_position
+from ledger.cards.totals import Position, decide_position
 from ledger.states import LineState
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.cover import Cover

@@ -17,7 +17,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
-from ledger.card_totals import Position, Totals, decide_position, find_deductions, overpaid_minor
+from ledger.cards.totals import Position, Totals, decide_position, find_deductions, overpaid_minor
 from ledger.event_ids import EventKind, RefundOutcome, refund_outcome_id, surplus_changed_id
 from ledger.ids import SellerId, derive_id, refund_part_id
 from ledger.postings import Posting, PostingKind

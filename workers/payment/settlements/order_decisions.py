@@ -1,7 +1,7 @@
 """
 Pure rules for which of a card order's open settlement lines can be applied, and what they change together.
 
-The amounts follow from `ledger.card_totals`. Release 0.3.1 paired each line with a request instead. That rule
+The amounts follow from `ledger.cards.totals`. Release 0.3.1 paired each line with a request instead. That rule
 is kept until `migrate --finalize`, and for orders that it booked differently until operators correct them.
 """
 
@@ -12,8 +12,8 @@ from uuid import UUID
 
 from msgspec import Struct, structs
 
-from ledger.card_cases import Case, deduct_assignments
-from ledger.card_totals import Position, Share, Totals, decide_position
+from ledger.cards.cases import Case, deduct_assignments
+from ledger.cards.totals import Position, Share, Totals, decide_position
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.records import StoredLine

@@ -38,9 +38,9 @@ from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.sweep_marks import Window
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
-from ledger.card_cases import Case
-from ledger.card_outlook import Outlook
-from ledger.card_totals import Position, Share, Totals, decide_position
+from ledger.cards.cases import Case
+from ledger.cards.outlook import Outlook
+from ledger.cards.totals import Position, Share, Totals, decide_position
 from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind

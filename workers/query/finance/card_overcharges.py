@@ -5,7 +5,7 @@ from typing import Final, NotRequired, TypedDict
 
 from sqlalchemy import Connection, text
 
-from ledger.card_totals import decide_position
+from ledger.cards.totals import decide_position
 from ledger.ids import ShopId
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders, find_paired_reversals

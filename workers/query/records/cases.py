@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Row, text
 
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
-from ledger.card_cases import NOTICE_EXPIRY_DAYS, Case, CaseKind, CaseOutcome
+from ledger.cards.cases import NOTICE_EXPIRY_DAYS, Case, CaseKind, CaseOutcome
 from ledger.ids import SellerId
 from workers.escrow.notices.decisions import Notice, began_with_other_events, decide_cases
 from workers.query.listing.filters import by_ids_sql

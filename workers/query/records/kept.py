@@ -7,8 +7,8 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from infra.postgres.arrays import uuid_array
-from ledger.card_cases import Case
-from ledger.card_outlook import Outlook, decide_kept
+from ledger.cards.cases import Case
+from ledger.cards.outlook import Outlook, decide_kept
 from ledger.ids import SellerId
 from ledger.states import HoldState
 from ledger.waiting import OrderState

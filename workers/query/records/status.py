@@ -29,7 +29,7 @@ from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.arrays import text_array, uuid_array
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
-from ledger.card_totals import overpaid_minor
+from ledger.cards.totals import overpaid_minor
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import OPEN_STATES, HoldState, RefundState, TransferState, WithdrawalState
 from ledger.waiting import (

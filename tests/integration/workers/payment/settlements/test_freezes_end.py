@@ -269,7 +269,7 @@ def test_changelog_query_finds_a_chargeback_misattributed_to_a_complaint(new_car
     history = [COMPLAINT, lost(4_000, B), chargeback(4_000), REJECTION]
     right.play(history)
     # As in release 0.10.1.
-    with patch("ledger.card_totals._find_spare_chargebacks", lambda _totals, minor: minor):
+    with patch("ledger.cards.totals._find_spare_chargebacks", lambda _totals, minor: minor):
         wrong.play(history)
     harness = wrong.shop.harness
     assert wrong.release() == [1_800, 3_600]

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 from msgspec import structs
 
-from ledger.card_cases import reduce_lines
+from ledger.cards.cases import reduce_lines
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,
     of,
@@ -511,7 +511,7 @@ def test_later_notice_corrects_a_refund_entry_wrongly_counted_against_an_assigne
     """
     with (
         booking_assigned_cases_whole(),
-        patch("ledger.card_totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)),
+        patch("ledger.cards.totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)),
     ):
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})

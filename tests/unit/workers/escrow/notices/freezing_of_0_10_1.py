@@ -4,7 +4,7 @@ from collections import Counter
 
 from msgspec import structs
 
-from ledger.card_cases import (
+from ledger.cards.cases import (
     CaseKind,
     CaseOutcome,
     deduct_assignments,
@@ -12,7 +12,7 @@ from ledger.card_cases import (
     find_unreversed,
     list_standing,
 )
-from ledger.card_totals import find_deductions
+from ledger.cards.totals import find_deductions
 
 
 def find_freezing(totals, refunded_minor, assigned_minor):

@@ -11,9 +11,9 @@ from itertools import combinations
 import pytest
 from msgspec import structs
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome, deduct_assignments
-from ledger.card_outlook import Outlook, decide_kept
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from ledger.cards.cases import Case, CaseKind, CaseOutcome, deduct_assignments
+from ledger.cards.outlook import Outlook, decide_kept
+from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
 from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
 
 CART = {"A": 60_00, "B": 40_00}

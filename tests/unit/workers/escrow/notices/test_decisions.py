@@ -6,10 +6,10 @@ from itertools import permutations
 import pytest
 from msgspec import structs
 
-from ledger.card_cases import CaseKind, CaseOutcome
-from ledger.card_outlook import Outlook
-from ledger.card_totals import Totals
-from tests.unit.ledger.card_cart import Cart
+from ledger.cards.cases import CaseKind, CaseOutcome
+from ledger.cards.outlook import Outlook
+from ledger.cards.totals import Totals
+from tests.unit.ledger.cards.cart import Cart
 from workers.escrow.notices.decisions import (
     MAX_NOTICES_PER_PAYMENT,
     Notice,

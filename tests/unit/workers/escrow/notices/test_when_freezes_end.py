@@ -11,9 +11,9 @@ from itertools import filterfalse, product
 import pytest
 from msgspec import structs
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome
-from ledger.card_outlook import Outlook, decide_kept, find_fully_charged_sellers
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from ledger.cards.cases import Case, CaseKind, CaseOutcome
+from ledger.cards.outlook import Outlook, decide_kept, find_fully_charged_sellers
+from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
 from tests.unit.workers.escrow.notices import freezing_of_0_10_1
 from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
 from workers.payment.settlements.order_decisions import add_lines

@@ -7,7 +7,7 @@ from uuid import UUID
 
 from msgspec import structs
 
-from ledger.card_totals import Position, Totals, decide_position
+from ledger.cards.totals import Position, Totals, decide_position
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.payment.settlements.order_decisions import CardOrder, add_lines

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
-from ledger.card_totals import Position, Share
+from ledger.cards.totals import Position, Share
 from tests.unit.workers.payment.settlements.builders import (
     booked,
     capture_reversal,

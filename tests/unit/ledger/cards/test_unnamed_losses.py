@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.ledger.card_cart import Cart
+from tests.unit.ledger.cards.cart import Cart
 
 
 @pytest.fixture

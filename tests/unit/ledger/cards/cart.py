@@ -4,10 +4,10 @@ from collections import Counter
 
 from msgspec import structs
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome, deduct_assignments
-from ledger.card_outlook import Outlook
-from ledger.card_refunds import SellerLoss, divide_refunds
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback, find_unnamed_loss
+from ledger.cards.cases import Case, CaseKind, CaseOutcome, deduct_assignments
+from ledger.cards.outlook import Outlook
+from ledger.cards.refunds import SellerLoss, divide_refunds
+from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback, find_unnamed_loss
 from workers.escrow.notices.decisions import find_freezing, find_unnamed
 from workers.payment.settlements.order_decisions import add_lines
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.unit.ledger.card_cart import Cart
+from tests.unit.ledger.cards.cart import Cart
 
 
 @pytest.fixture

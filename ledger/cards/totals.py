@@ -19,7 +19,7 @@ A dispute that names a seller has no amount, so it takes only what no refund or 
     the first seller is disputed, deducted 60.00: that seller bears 60.00
     the same with a share of 40.00 for the second, deducted 40.00: the first seller bears nothing
 
-The cases that a shop reports in notices name sellers too; see `ledger.card_cases`.
+The cases that a shop reports in notices name sellers too; see `ledger.cards.cases`.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -27,7 +27,7 @@ from typing import NamedTuple
 
 from msgspec import Struct, structs
 
-from ledger.card_cases import Case, Deductions, attribute_loss, match_cases, reduce_lines
+from ledger.cards.cases import Case, Deductions, attribute_loss, match_cases, reduce_lines
 from ledger.ids import SellerId
 from ledger.money import share_out
 

@@ -1,7 +1,7 @@
 """
 What a card order's buyer will have paid each seller once the report has caught up with the order's cases.
 
-The report is projected, and `ledger.card_totals` divides it. With splits of 60.00 for A and 40.00 for B:
+The report is projected, and `ledger.cards.totals` divides it. With splits of 60.00 for A and 40.00 for B:
 
     A's item is disputed, and no line is booked: the buyer pays A nothing, and B 40.00
     that dispute is won, and its chargeback is not reversed yet: A 60.00, and B 40.00
@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from msgspec import Struct, structs
 
-from ledger.card_cases import (
+from ledger.cards.cases import (
     Case,
     CaseKind,
     CaseOutcome,
@@ -26,7 +26,7 @@ from ledger.card_cases import (
     match_declared,
     match_lines,
 )
-from ledger.card_totals import Share, Totals, divide_loss, find_unnamed_loss
+from ledger.cards.totals import Share, Totals, divide_loss, find_unnamed_loss
 from ledger.ids import SellerId
 from ledger.money import share_out
 

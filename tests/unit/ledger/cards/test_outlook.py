@@ -2,9 +2,9 @@
 
 import pytest
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome
-from ledger.card_outlook import Outlook, decide_kept
-from ledger.card_totals import Share, Totals
+from ledger.cards.cases import Case, CaseKind, CaseOutcome
+from ledger.cards.outlook import Outlook, decide_kept
+from ledger.cards.totals import Share, Totals
 
 
 def case(state, minor, *, is_estimate=False, **shares):

@@ -5,9 +5,9 @@ from collections import Counter
 
 import pytest
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
-from tests.unit.ledger.card_cart import Cart
+from ledger.cards.cases import Case, CaseKind, CaseOutcome
+from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
+from tests.unit.ledger.cards.cart import Cart
 
 SPLITS = {"A": 60_00, "B": 40_00, "C": 25_00}
 _STANDING = ("refund refunded", "dispute lost", "dispute open")

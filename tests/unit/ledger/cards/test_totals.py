@@ -5,8 +5,8 @@ import itertools
 import pytest
 from msgspec import structs
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome
-from ledger.card_totals import (
+from ledger.cards.cases import Case, CaseKind, CaseOutcome
+from ledger.cards.totals import (
     Position,
     Share,
     Totals,
@@ -15,7 +15,7 @@ from ledger.card_totals import (
     divide_chargeback,
     overpaid_minor,
 )
-from tests.unit.ledger.card_cart import Cart
+from tests.unit.ledger.cards.cart import Cart
 
 AMOUNT = 5
 

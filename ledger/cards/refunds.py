@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from ledger.card_cases import Case, divide_taken, match_cases
-from ledger.card_totals import Totals, fill_in_turn, find_deductions
+from ledger.cards.cases import Case, divide_taken, match_cases
+from ledger.cards.totals import Totals, fill_in_turn, find_deductions
 from ledger.ids import SellerId
 
 
