@@ -11,7 +11,7 @@ from holdfast.doctor.environment import not_set
 from holdfast.doctor.shops import name_some
 from infra.settings import Settings
 from ledger.ids import ShopId
-from workers.payout.links.store import find_shops_with_page
+from workers.payout.identity.links.store import find_shops_with_page
 from workers.query.monitoring import health
 
 _NAME: Final = "passkeys"

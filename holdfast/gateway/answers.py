@@ -31,9 +31,9 @@ from schemas.order_updates import OrderDelivered
 from schemas.outgoing import HoldScheduled
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.escrow.disputes.store import find_hold_ids
+from workers.payout.identity.passwords import repeats
+from workers.payout.identity.passwords.store import find_sealed
 from workers.payout.ids import other_event_ids
-from workers.payout.passwords import repeats
-from workers.payout.passwords.store import find_sealed
 from workers.runtime.intake import conflict_id
 
 # The pause between polls grows with the number of waiting requests, so that each poll serves many of them,

@@ -27,7 +27,7 @@ from infra.origins import origin_of
 from infra.postgres.polling import poll
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings
-from workers.payout.links.store import LiveLink, find_live_link
+from workers.payout.identity.links.store import LiveLink, find_live_link
 
 READS_PER_MINUTE: Final = 600
 SENDS_PER_MINUTE: Final = 60

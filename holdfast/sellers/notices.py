@@ -19,10 +19,10 @@ from holdfast.sellers import store
 from holdfast.sellers.views import Document, Visit, describe_balances, describe_payouts, describe_schedules
 from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd, Verification
-from workers.payout.destinations.store import DestinationStatus, list_destination_statuses
-from workers.payout.passwords.decisions import is_locked, may_enrol_again
-from workers.payout.passwords.reset_request_store import StoredResetRequest, find_latest
-from workers.payout.verification.store import find_verification
+from workers.payout.identity.destinations.store import DestinationStatus, list_destination_statuses
+from workers.payout.identity.passwords.decisions import is_locked, may_enrol_again
+from workers.payout.identity.passwords.reset_request_store import StoredResetRequest, find_latest
+from workers.payout.identity.verification.store import find_verification
 from workers.payout.withdrawals.scheduled.outlook import RunWait
 
 # How long the page reports something that has ended, if the seller does nothing about it.

@@ -20,7 +20,7 @@ from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
 from infra.rabbitmq.publisher import Publisher
 from schemas.envelope import SINGLE_CONTENT_TYPE, OwnEvent, encode_event
-from workers.payout.links.store import find_page_shops
+from workers.payout.identity.links.store import find_page_shops
 from workers.payout.schedules.decisions import utc_date
 from workers.payout.withdrawals.scheduled.planning import Planner, Run
 

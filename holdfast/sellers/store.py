@@ -30,7 +30,7 @@ from infra.postgres.tables import (
 )
 from ledger.postings import RELEASES
 from ledger.states import HoldState, Purpose, TransferState, WithdrawalState
-from workers.payout.links.store import LiveLink
+from workers.payout.identity.links.store import LiveLink
 from workers.query.listing.paging import Page, plan_for_pages, read_page
 from workers.query.sellers.held_sales import HELD_SALE_COLUMNS
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of, of_order

@@ -30,15 +30,15 @@ from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
 from schemas.reasons import Reason
-from workers.payout.destinations.decisions import CLOSED_ACCOUNT_CODES
-from workers.payout.destinations.store import list_destination_statuses
 from workers.payout.gate.decisions import TransferStage
-from workers.payout.links.store import LiveLink
-from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
-from workers.payout.passwords.reset_request_store import find_latest
+from workers.payout.identity.destinations.decisions import CLOSED_ACCOUNT_CODES
+from workers.payout.identity.destinations.store import list_destination_statuses
+from workers.payout.identity.links.store import LiveLink
+from workers.payout.identity.passwords.decisions import is_locked, may_enrol_again, name_lock
+from workers.payout.identity.passwords.reset_request_store import find_latest
+from workers.payout.identity.verification.store import find_verification
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import find_active, find_scheduling_shops, list_schedules
-from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
 from workers.payout.withdrawals.limit_store import read_available
 from workers.payout.withdrawals.scheduled.outlook import RunWait, find_wait

@@ -27,8 +27,8 @@ from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
 from tests.workflow_support.outsider import order_data as signed_order_data
 from tests.workflow_support.races import met_at_a_lock
 from workers.payment.orders import handlers as payment
-from workers.payout.passwords import handlers as password_handlers
-from workers.payout.passwords import store as payout_store
+from workers.payout.identity.passwords import handlers as password_handlers
+from workers.payout.identity.passwords import store as payout_store
 
 
 @pytest.fixture

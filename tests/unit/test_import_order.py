@@ -15,7 +15,7 @@ from tests.workflow_support.sources import ROOT
 
 LINTER = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
 ORDERS = {package: contract for contract in LINTER["contracts"] for package in contract.get("containers", ())}
-POOLS = ("workers.payment", "workers.escrow", "workers.payout")
+POOLS = ("workers.payment", "workers.escrow", "workers.payout", "workers.payout.identity")
 # For each ordered package: a module, and one above it that it must not import.
 UPWARDS = {
     "workers.payment": ("orders.store", "statement_entries.store"),

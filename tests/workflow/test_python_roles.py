@@ -13,7 +13,7 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.http_api import running_api
 from tests.workflow_support.system import CHECKOUT, sql
-from workers.payout.links.store import find_live_link
+from workers.payout.identity.links.store import find_live_link
 
 README = CHECKOUT / "clients" / "python" / "README.md"
 _FORKING_SERVER = """

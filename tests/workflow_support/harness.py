@@ -61,7 +61,7 @@ from workers.payment.settlements.handlers import apply_settlements
 from workers.payment.statement_entries import handlers as payment
 from workers.payout.bank import Bank
 from workers.payout.bank_reports import handlers as bank_reports
-from workers.payout.passwords import handlers as password_handlers
+from workers.payout.identity.passwords import handlers as password_handlers
 from workers.payout.refunds import credit_returns as credit_return_handlers
 from workers.payout.refunds import handlers as refund_handlers
 from workers.payout.refunds.return_rule import return_due_credits

@@ -29,14 +29,14 @@ OWNERS = {
     "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",
     "workers/payment/statement_entries/": "bank_credits bank_debits bank_statements",
     "workers/payout/bank_reports/": "bank_cursors",
-    "workers/payout/destinations/": "destinations",
-    "workers/payout/links/": "seller_links",
-    "workers/payout/passwords/": "password_attempts password_resets reset_requests sellers",
+    "workers/payout/identity/destinations/": "destinations",
+    "workers/payout/identity/links/": "seller_links",
+    "workers/payout/identity/passwords/": "password_attempts password_resets reset_requests sellers",
     "workers/payout/pauses/": "payout_pauses seller_freezes",
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
     "workers/payout/schedules/": "payout_schedules",
     "workers/payout/transfers/": "ended_instructions shop_payouts transfers",
-    "workers/payout/verification/": "seller_verdicts verified_names",
+    "workers/payout/identity/verification/": "seller_verdicts verified_names",
     "workers/payout/withdrawals/": """
         seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms withdrawals
     """,
@@ -47,8 +47,9 @@ OWNERS = {
     "workers/webhooks/": """
         webhook_deliveries webhook_endpoints webhook_processes webhook_secrets webhook_states
     """,
+    "workers/banking/": "bank_accounts",
     "workers/shops/": """
-        bank_accounts banks collection_accounts exposure_bounds reference_prefixes shop_tolerances shops
+        banks collection_accounts exposure_bounds reference_prefixes shop_tolerances shops
         shop_cost_limits
     """,
 }

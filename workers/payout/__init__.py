@@ -30,11 +30,7 @@ Subjects, lowest first. Apart from its operator commands, each imports only thos
     gate                  whether a transfer may go to the bank
     earlier_events_store  the SQL of `earlier_events.py`
     earlier_events        makes requests and refunds wait for events that arrived before them
-    destinations          sellers' and shops' bank accounts, and the look-up of a seller
-    links                 links to the seller page
-    passkeys              which requests need a passkey
-    passwords             checks a request's passkey and password; resets
-    verification          verdicts on sellers' identities, and the names on their accounts
+    identity              sellers' bank accounts, links, passkeys, passwords and verification
     schedules             sets and ends payout schedules
     transfers             a transfer's life cycle at the bank; shops' payouts
     refunds               buyers' refunds, and returns of credits
@@ -47,17 +43,17 @@ Subjects, lowest first. Apart from its operator commands, each imports only thos
 
 Tables, by the package that writes them:
 
-    pauses/        payout_pauses seller_freezes
-    destinations/  destinations
-    links/         seller_links
-    passwords/     password_attempts password_resets reset_requests sellers
-    verification/  seller_verdicts verified_names
-    schedules/     payout_schedules
-    transfers/     ended_instructions shop_payouts transfers
-    refunds/       credit_returns refund_parts refunds
-    withdrawals/   seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms
-    withdrawals/   withdrawals
-    bank_reports/  bank_cursors
+    pauses/                 payout_pauses seller_freezes
+    identity/destinations/  destinations
+    identity/links/         seller_links
+    identity/passwords/     password_attempts password_resets reset_requests sellers
+    identity/verification/  seller_verdicts verified_names
+    schedules/              payout_schedules
+    transfers/              ended_instructions shop_payouts transfers
+    refunds/                credit_returns refund_parts refunds
+    withdrawals/            seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews
+    withdrawals/            withdrawal_terms withdrawals
+    bank_reports/           bank_cursors
 
 Start reading at `withdrawals/decisions.py`, and then `transfers/life_cycle.py`.
 """

@@ -9,8 +9,8 @@ from infra.settings import Environment
 from infra.startup import WrongDeployment
 from ledger.states import Purpose
 from workers.payout.bank import HttpBank
-from workers.payout.passwords.checked import Requests
-from workers.payout.passwords.handlers import PasswordTools
+from workers.payout.identity.passwords.checked import Requests
+from workers.payout.identity.passwords.handlers import PasswordTools
 from workers.payout.transfers.life_cycle import TransferTools
 from workers.runtime.process import WorkerProcess
 

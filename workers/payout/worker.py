@@ -11,9 +11,9 @@ from workers.payout.actor_tools import build_password_tools, build_transfer_tool
 from workers.payout.bank import HttpBank
 from workers.payout.bank_reports.handlers import collect_returns, reconcile_entries
 from workers.payout.bank_reports.recalled_payments import keep_comparing_payees
-from workers.payout.passwords.checked import Requests
-from workers.payout.passwords.handlers import PasswordTools, check_passwords
-from workers.payout.passwords.repeats import Repeats
+from workers.payout.identity.passwords.checked import Requests
+from workers.payout.identity.passwords.handlers import PasswordTools, check_passwords
+from workers.payout.identity.passwords.repeats import Repeats
 from workers.payout.refunds.credit_returns import check_credit_returns, submit_credit_returns
 from workers.payout.refunds.handlers import check_refunds, submit_refunds
 from workers.payout.refunds.return_rule import return_due_credits

@@ -37,7 +37,7 @@ from infra.rabbitmq.queue_depth import QueueDepth
 from ledger.ids import ShopId
 from schemas.answers import KEPT_DAYS
 from workers.ordering.decisions import AGENT_QUEUES
-from workers.payout.links.store import delete_old_links, mark_drained
+from workers.payout.identity.links.store import delete_old_links, mark_drained
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.replay.runner import replay_next
 from workers.relay import api_check, deferred_work, stream_coverage, unrouted

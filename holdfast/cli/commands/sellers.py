@@ -33,11 +33,19 @@ from ledger.ids import SellerId, ShopId
 from ledger.states import Verification
 from workers.escrow.clawbacks.store import ListedClawback, find_clawbacks, find_owed
 from workers.escrow.credits.commands import CreditSeller
-from workers.payout.destinations.store import SellerDetails, find_added_since, find_seller
 from workers.payout.erasure.commands import EraseSeller
-from workers.payout.passwords.commands import ResetPassword, UnlockSeller
-from workers.payout.passwords.reset_request_store import find_latest
-from workers.payout.passwords.reset_store import ProposedReset, Undecided, find_proposals, find_undecided
+from workers.payout.identity.destinations.store import SellerDetails, find_added_since, find_seller
+from workers.payout.identity.passwords.commands import ResetPassword, UnlockSeller
+from workers.payout.identity.passwords.reset_request_store import find_latest
+from workers.payout.identity.passwords.reset_store import (
+    ProposedReset,
+    Undecided,
+    find_proposals,
+    find_undecided,
+)
+from workers.payout.identity.verification.commands import UnverifySeller, VerifySeller
+from workers.payout.identity.verification.name_commands import CompareNames
+from workers.payout.identity.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.pauses.freeze_store import FrozenSeller, find_frozen_sellers
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
@@ -46,9 +54,6 @@ from workers.payout.sellers.commands import (
     RemoveDestination,
     UnfreezeSeller,
 )
-from workers.payout.verification.commands import UnverifySeller, VerifySeller
-from workers.payout.verification.name_commands import CompareNames
-from workers.payout.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.withdrawals.facts import describe_account, describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 from workers.payout.withdrawals.reviews.decisions import utc

@@ -15,7 +15,7 @@ from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from ledger.accounts import NO_SELLER
-from workers.payout.destinations import store as seller_store
+from workers.payout.identity.destinations import store as seller_store
 from workers.payout.sellers.commands import AddShopDestination
 from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.platform_payout_commands import (

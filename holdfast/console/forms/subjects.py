@@ -14,7 +14,7 @@ from holdfast.console.forms.fields import Values
 from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.escrow.disputes.operator_store import find_order_refunds
-from workers.payout.destinations.store import list_destinations
+from workers.payout.identity.destinations.store import list_destinations
 from workers.payout.transfers.decisions import TransferSource
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms

@@ -6,7 +6,7 @@ from starlette.responses import Response
 
 from holdfast.console.web import PageError, Visit, page
 from ledger.ids import ShopId
-from workers.payout.verification.name_commands import CompareNames
+from workers.payout.identity.verification.name_commands import CompareNames
 from workers.payout.withdrawals.store import find_withdrawal
 
 

@@ -15,11 +15,11 @@ from infra.postgres.engine import read_now
 from ledger.ids import SellerId, ShopId
 from schemas.currencies import CURRENCY_DIGITS
 from workers.escrow.clawbacks.store import find_clawbacks
-from workers.payout.destinations.store import SellerDetails, find_seller
-from workers.payout.passkeys.store import requires_passkey
+from workers.payout.identity.destinations.store import SellerDetails, find_seller
+from workers.payout.identity.passkeys.store import requires_passkey
+from workers.payout.identity.verification.store import find_verdict
 from workers.payout.pauses.freeze_store import find_frozen_sellers
 from workers.payout.schedules.store import list_schedules
-from workers.payout.verification.store import find_verdict
 from workers.query.listing.exports import Export
 from workers.query.listing.lists import ListFilter
 from workers.query.listing.paging import PAGE_SIZE, Page

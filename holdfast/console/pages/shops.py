@@ -11,7 +11,7 @@ from infra.postgres.engine import read_now
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
 from workers.escrow.interruptions.store import find_interruptions
-from workers.payout.destinations.store import list_destinations
+from workers.payout.identity.destinations.store import list_destinations
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms as find_withdrawal_terms

@@ -4,7 +4,7 @@ from sqlalchemy import text
 
 from tests.workflow_support.events import PASSWORD, SellersPlatform, fresh
 from tests.workflow_support.harness import Harness
-from workers.payout.passwords.reset_store import find_reset, open_reset, propose_reset
+from workers.payout.identity.passwords.reset_store import find_reset, open_reset, propose_reset
 
 
 def add_password_changes(harness: Harness, platform: SellersPlatform) -> None:

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ledger.states import HoldState
 from ledger.waiting import Backing, HoldFacts, Why, why_hold_waits
-from workers.payout.passwords.decisions import Proceed, decide_request
+from workers.payout.identity.passwords.decisions import Proceed, decide_request
 from workers.payout.withdrawals.decisions import Limit, decide_withdrawal
 from workers.payout.withdrawals.terms import Conditions
 

@@ -21,7 +21,7 @@ from workers.escrow.credits.store import SellerCredit, lock_credit_ids
 from workers.payment.statement_entries.splitting import claim_for_sellers, lock_credit, require_in_suspense
 from workers.payment.statement_entries.store import CARRY_OVER
 from workers.payment.statement_entries.suspense_store import StoredCredit
-from workers.payout.passwords.store import mark_money_waited
+from workers.payout.identity.passwords.store import mark_money_waited
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 
 

@@ -14,12 +14,16 @@ from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerErased
-from workers.payout.destinations.store import find_seller, list_destinations, mark_destinations_erased
 from workers.payout.erasure import store
 from workers.payout.erasure.decisions import OpenBusiness, find_obstacles
-from workers.payout.links.store import end_links
-from workers.payout.passwords.reset_store import cancel_resets
-from workers.payout.passwords.store import erase_password, lock_sellers
+from workers.payout.identity.destinations.store import (
+    find_seller,
+    list_destinations,
+    mark_destinations_erased,
+)
+from workers.payout.identity.links.store import end_links
+from workers.payout.identity.passwords.reset_store import cancel_resets
+from workers.payout.identity.passwords.store import erase_password, lock_sellers
 from workers.payout.pauses.store import find_frozen
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.withdrawals.facts import read_seller_facts

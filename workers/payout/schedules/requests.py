@@ -10,9 +10,9 @@ from infra.messaging.ingress import InboundEvent
 from ledger.states import ScheduleEnd
 from schemas.reasons import Reason
 from schemas.seller_schedules import SealedSchedule
-from workers.payout.destinations import store as seller_store
-from workers.payout.links.store import find_shops_with_page
-from workers.payout.passwords import store as password_store
+from workers.payout.identity.destinations import store as seller_store
+from workers.payout.identity.links.store import find_shops_with_page
+from workers.payout.identity.passwords import store as password_store
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import (
     DISABLED,

@@ -13,8 +13,8 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.tables import password_attempts, payout_schedules
 from ledger.ids import SellerId, ShopId
 from ledger.states import ScheduleEnd
+from workers.payout.identity.verification.store import is_unverified_sql
 from workers.payout.schedules.decisions import Recurrence, Schedule, ScheduleKey
-from workers.payout.verification.store import is_unverified_sql
 
 _GIVEN: Final = """
     unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:schedules AS text[]))

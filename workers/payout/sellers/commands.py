@@ -24,11 +24,11 @@ from ledger.ids import SellerId, ShopId, derive_id, new_id
 from schemas.outgoing import FreezeReason, SellerFrozen, SellerUnfrozen
 from schemas.seller_enrolled import BankAccountDestination, Destination, IbanDestination
 from workers.messages import ResumeWithdrawal, SubmitTransfer
-from workers.payout.destinations import store
-from workers.payout.destinations.validation import check_new_destination
 from workers.payout.gate.reports import describe_leaving, describe_transfer, is_unsent, with_stop_report
 from workers.payout.gate.store import find_open_transfers
-from workers.payout.passwords.store import lock_sellers
+from workers.payout.identity.destinations import store
+from workers.payout.identity.destinations.validation import check_new_destination
+from workers.payout.identity.passwords.store import lock_sellers
 from workers.payout.pauses import freeze_store
 from workers.payout.pauses.freeze_store import ActiveFreeze
 from workers.payout.pauses.store import lock_pauses

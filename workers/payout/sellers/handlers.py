@@ -25,19 +25,19 @@ from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral, find_earliest_arrivals
-from workers.payout.destinations import store
-from workers.payout.links.handlers import create_links, require_links
-from workers.payout.passkeys.decisions import NOT_OFFERED
-from workers.payout.passwords import repeats
-from workers.payout.passwords import store as password_store
-from workers.payout.passwords.decisions import decide_request
-from workers.payout.passwords.replayed import admit_held, first_signed_at
-from workers.payout.passwords.requests import await_password, find_locked
-from workers.payout.passwords.reset_requests import book_reset_requests
-from workers.payout.passwords.sealed_requests import GuardedRequest, check_sealed
+from workers.payout.identity.destinations import store
+from workers.payout.identity.links.handlers import create_links, require_links
+from workers.payout.identity.passkeys.decisions import NOT_OFFERED
+from workers.payout.identity.passwords import repeats
+from workers.payout.identity.passwords import store as password_store
+from workers.payout.identity.passwords.decisions import decide_request
+from workers.payout.identity.passwords.replayed import admit_held, first_signed_at
+from workers.payout.identity.passwords.requests import await_password, find_locked
+from workers.payout.identity.passwords.reset_requests import book_reset_requests
+from workers.payout.identity.passwords.sealed_requests import GuardedRequest, check_sealed
+from workers.payout.identity.verification.handlers import book_verdicts
 from workers.payout.schedules import requests as schedules
 from workers.payout.schedules.decisions import ScheduleKey
-from workers.payout.verification.handlers import book_verdicts
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events

@@ -21,12 +21,12 @@ from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_schedules import SealedSchedule
 from workers.business_keys import SellerKey
-from workers.payout.destinations import store
-from workers.payout.destinations.validation import check_new_destination
-from workers.payout.passwords import store as password_store
-from workers.payout.passwords.checked import Checked
-from workers.payout.passwords.decisions import Proceed
-from workers.payout.passwords.reset_request_store import end_requests
+from workers.payout.identity.destinations import store
+from workers.payout.identity.destinations.validation import check_new_destination
+from workers.payout.identity.passwords import store as password_store
+from workers.payout.identity.passwords.checked import Checked
+from workers.payout.identity.passwords.decisions import Proceed
+from workers.payout.identity.passwords.reset_request_store import end_requests
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.schedules.requests import set_schedule
 from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.states import ScheduleEnd
-from workers.payout.destinations import store
-from workers.payout.destinations.decisions import is_closed_account
-from workers.payout.destinations.store import DestinationKey
+from workers.payout.identity.destinations import store
+from workers.payout.identity.destinations.decisions import is_closed_account
+from workers.payout.identity.destinations.store import DestinationKey
 from workers.payout.schedules.ending import end_schedules
 
 

@@ -23,6 +23,7 @@ from workers.payout.earlier_events import defer_delayed_transfers, defer_for_ver
 from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, TransferStage
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import block_uploads, find_open_transfer, find_open_transfers, find_verdicts
+from workers.payout.identity.verification.names import find_mismatches
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import TransferInstruction
 from workers.payout.schedules.ending import end_schedules_of_payouts
@@ -31,7 +32,6 @@ from workers.payout.transfers.closed_accounts import close_accounts
 from workers.payout.transfers.decisions import TransferSource, posting_kind_for
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
 from workers.payout.transfers.platform_cover import cancel_uncovered
-from workers.payout.verification.names import find_mismatches
 from workers.runtime.actors import batch_actor
 
 # States in which the money is back with the seller.

@@ -34,8 +34,8 @@ from ledger.names import is_same_person
 from ledger.postings import Posting, PostingKind
 from ledger.states import ShopPayoutState
 from workers.messages import SubmitTransfer
-from workers.payout.destinations.store import find_destinations, list_destinations
 from workers.payout.gate.decisions import GateReason
+from workers.payout.identity.destinations.store import find_destinations, list_destinations
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.decisions import TransferSource, posting_kind_for

@@ -15,8 +15,8 @@ from infra.postgres.tables import receivables, shop_payouts, transfers
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId, key_id
 from ledger.states import ShopPayoutState, TransferState
-from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.decisions import GateReason
+from workers.payout.identity.destinations.store import DestinationKey
 from workers.payout.pauses.store import may_be_paid_sql
 from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable

@@ -28,17 +28,17 @@ from ledger.states import TransferState, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted
 from schemas.reasons import Reason
 from workers.messages import CheckTransfer
-from workers.payout.destinations import store as seller_store
-from workers.payout.destinations.accounts import find_shared_accounts
 from workers.payout.gate.decisions import GateVerdict
 from workers.payout.gate.store import find_open_transfer
+from workers.payout.identity.destinations import store as seller_store
+from workers.payout.identity.destinations.accounts import find_shared_accounts
+from workers.payout.identity.passwords import store as password_store
 from workers.payout.ids import (
     adoption_event_id,
     end_to_end_id_of,
     payout_id_of,
     withdrawal_answer_id,
 )
-from workers.payout.passwords import store as password_store
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.handlers import (

@@ -8,12 +8,12 @@ from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency
 from ledger.ids import SellerId, ShopId
-from workers.payout.destinations.store import DestinationDetails, find_seller
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfer
+from workers.payout.identity.destinations.store import DestinationDetails, find_seller
+from workers.payout.identity.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.pauses.freeze_store import find_freeze
-from workers.payout.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Limits
 from workers.payout.withdrawals.limit_store import find_limits_of

@@ -23,16 +23,16 @@ from workers.messages import ResumeWithdrawal
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import is_replay_open
-from workers.payout.destinations import store as seller_store
-from workers.payout.destinations.store import DestinationKey
 from workers.payout.earlier_events import defer_resumptions, wake_earlier_withdrawals
+from workers.payout.identity.destinations import store as seller_store
+from workers.payout.identity.destinations.store import DestinationKey
+from workers.payout.identity.links.handlers import require_links
+from workers.payout.identity.passwords import store as password_store
+from workers.payout.identity.passwords.decisions import Proceed, decide_request
+from workers.payout.identity.passwords.replayed import admit_held, first_signed_at
+from workers.payout.identity.passwords.requests import await_password, find_locked
+from workers.payout.identity.passwords.sealed_requests import check_sealed
 from workers.payout.ids import other_event_ids, withdrawal_answer_id
-from workers.payout.links.handlers import require_links
-from workers.payout.passwords import store as password_store
-from workers.payout.passwords.decisions import Proceed, decide_request
-from workers.payout.passwords.replayed import admit_held, first_signed_at
-from workers.payout.passwords.requests import await_password, find_locked
-from workers.payout.passwords.sealed_requests import check_sealed
 from workers.payout.pauses.store import find_frozen
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import AwaitReview, Reserve, WaitUntil, decide_resumption

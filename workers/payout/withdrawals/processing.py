@@ -29,23 +29,23 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.business_keys import SellerKey, ShopCurrency
 from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.ordering.replay_store import find_replay_position
-from workers.payout.destinations import store as seller_store
-from workers.payout.destinations.accounts import find_refused
 from workers.payout.earlier_events import retry_attempts, retry_runs
+from workers.payout.identity.destinations import store as seller_store
+from workers.payout.identity.destinations.accounts import find_refused
+from workers.payout.identity.passwords import store as password_store
+from workers.payout.identity.passwords.checked import Checked
+from workers.payout.identity.verification.names import find_mismatches
+from workers.payout.identity.verification.store import find_unverified
 from workers.payout.ids import (
     end_to_end_id_of,
     payout_id_of,
     pending_event_id,
     withdrawal_answer_id,
 )
-from workers.payout.passwords import store as password_store
-from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.handlers import apply_gate
-from workers.payout.verification.names import find_mismatches
-from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals import limit_store, recovery_store, store
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,

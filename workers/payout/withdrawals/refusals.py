@@ -13,10 +13,10 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.states import ScheduleEnd
-from workers.payout.destinations import store as seller_store
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.reports import with_stop_report
 from workers.payout.gate.store import block_uploads, find_open_transfers
+from workers.payout.identity.destinations import store as seller_store
 from workers.payout.schedules.ending import end_schedules_of_payouts
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED

@@ -27,13 +27,16 @@ from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
 from schemas.outgoing import SellerPayoutProposed
 from workers.business_keys import SellerKey
-from workers.payout.destinations.store import (
+from workers.payout.identity.destinations.store import (
     DestinationKey,
     find_destinations,
     lift_refusal,
     list_usable_destination_ids,
 )
-from workers.payout.passwords import store as password_store
+from workers.payout.identity.passwords import store as password_store
+from workers.payout.identity.verification import store as verification_store
+from workers.payout.identity.verification.name_matching import is_same_name
+from workers.payout.identity.verification.names import find_mismatches, find_verified_name
 from workers.payout.pauses.store import find_frozen
 from workers.payout.sellers.commands import (
     AccountFileOption,
@@ -41,9 +44,6 @@ from workers.payout.sellers.commands import (
     read_account,
     register_account,
 )
-from workers.payout.verification import store as verification_store
-from workers.payout.verification.name_matching import is_same_name
-from workers.payout.verification.names import find_mismatches, find_verified_name
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Proposed, find_objection
 from workers.payout.withdrawals.facts import read_seller_facts, utc

@@ -24,10 +24,10 @@ from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.business_keys import SellerKey, StoredRequest
-from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
-from workers.payout.passwords.reset_store import awaits_first_review_sql
+from workers.payout.identity.destinations.store import DestinationKey
+from workers.payout.identity.passwords.reset_store import awaits_first_review_sql
 from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,

@@ -29,7 +29,7 @@ from workers.banking.files.debit_store import find_debits_in_suspense
 from workers.escrow.carry_over.review import DOUBTS_SHOWN, review_sellers
 from workers.escrow.clawbacks.store import find_named_clawback
 from workers.escrow.interruptions.decisions import ALL_SHOPS
-from workers.payout.destinations.store import list_destinations
+from workers.payout.identity.destinations.store import list_destinations
 from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.pauses.store import PayoutPause, find_pauses
 from workers.payout.withdrawals.batches.decisions import find_resets

@@ -39,7 +39,7 @@ from infra.postgres.references import comparable_sql
 from workers.banking.files.awaited_debits import sum_awaited_debits
 from workers.escrow.disputes.operator_store import UNMADE_CARD_REFUNDS
 from workers.payout.gate.store import AWAITS_REVIEW
-from workers.payout.passwords.reset_request_store import is_open_sql
+from workers.payout.identity.passwords.reset_request_store import is_open_sql
 from workers.payout.withdrawals.reviews.decisions import summarize
 from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page

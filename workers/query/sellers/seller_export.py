@@ -12,7 +12,7 @@ from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.postgres.tables import metadata
 from ledger.ids import SellerId, ShopId
-from workers.payout.destinations.store import find_seller
+from workers.payout.identity.destinations.store import find_seller
 from workers.shops.store import is_shop
 
 Record = dict[str, Any]

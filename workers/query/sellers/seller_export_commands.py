@@ -16,7 +16,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, command_line
 from accounting.actions.store import find_actions
 from accounting.errors import BadUsage
-from workers.payout.destinations.store import list_destinations
+from workers.payout.identity.destinations.store import list_destinations
 from workers.query.sellers.seller_export import ENCRYPTED_SECTIONS, read_section, require_seller
 
 _APPROVED: Final = "seller_export_approved"

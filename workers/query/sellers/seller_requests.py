@@ -17,8 +17,8 @@ from sqlalchemy import Connection, Row, text
 from infra.messaging.outbox import find_events
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
-from workers.payout.passwords.repeats import rejection_id
-from workers.payout.passwords.reset_request_store import is_open_sql, is_refused_sql
+from workers.payout.identity.passwords.repeats import rejection_id
+from workers.payout.identity.passwords.reset_request_store import is_open_sql, is_refused_sql
 
 # The condition on `purpose` is the predicate of `password_attempts_of_seller_idx`.
 _ATTEMPTS: Final = text("""

@@ -9,9 +9,9 @@ from sqlalchemy import Connection, text
 
 from ledger.ids import SellerId, ShopId
 from ledger.states import ShopState, Verification
-from workers.payout.destinations.store import list_destination_statuses
-from workers.payout.passwords.decisions import is_locked
-from workers.payout.verification.store import find_verification
+from workers.payout.identity.destinations.store import list_destination_statuses
+from workers.payout.identity.passwords.decisions import is_locked
+from workers.payout.identity.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
 
 _SELLER: Final = text("""

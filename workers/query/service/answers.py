@@ -38,7 +38,7 @@ from schemas.questions import (
     WithdrawalStatusRequested,
 )
 from schemas.reasons import Reason
-from workers.payout.verification.store import find_verifications
+from workers.payout.identity.verification.store import find_verifications
 from workers.payout.withdrawals.terms import Conditions
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query.records.kept import find_kept

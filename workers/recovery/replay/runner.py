@@ -3,7 +3,7 @@ Replay after data is lost in a restore: re-publish the inbound messages since th
 
 Messages bypass the stream and go straight to the work queues, where they are validated as usual. Events that
 the database already has are skipped, so a replay can be interrupted anywhere and restarted. Password requests
-that it holds undecided are not skipped; see `workers.payout.passwords.replayed`.
+that it holds undecided are not skipped; see `workers.payout.identity.passwords.replayed`.
 """
 
 import threading

@@ -23,8 +23,8 @@ from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.escrow.disputes.refunds import refund_key_of
+from workers.payout.identity.passwords import repeats
 from workers.payout.ids import end_to_end_id_of, payout_id_of
-from workers.payout.passwords import repeats
 from workers.recovery.replay import outcome_store as store
 from workers.recovery.replay.decisions import (
     Booking,

@@ -15,8 +15,8 @@ from infra.rabbitmq.kept_inbound import KeptMessage
 from schemas.event_data import AGENT_ID_PREFIXES, EventData
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
-from workers.payout.passkeys.store import find_shops_with_passkeys
-from workers.payout.passwords import repeats
+from workers.payout.identity.passkeys.store import find_shops_with_passkeys
+from workers.payout.identity.passwords import repeats
 from workers.recovery.replay.decisions import (
     FailedRequest,
     FindingKind,

@@ -25,7 +25,7 @@ from ledger.protection_period import DEFAULT_POSTPONE_DAYS, MAX_POSTPONE_DAYS, P
 from schemas.fields import MAX_PROTECTION_DAYS, MIN_PROTECTION_DAYS
 from workers.escrow.holds.decisions import Funding
 from workers.escrow.holds.store import mark_unbacked
-from workers.payout.links.store import find_shops_with_page
+from workers.payout.identity.links.store import find_shops_with_page
 from workers.shops.collection.commands import (
     AccountOption,
     AddCollection,

@@ -3,7 +3,7 @@
 from accounting.actions.context import Context
 from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
-from workers.payout.passkeys.store import ENDED, REQUIRED
+from workers.payout.identity.passkeys.store import ENDED, REQUIRED
 from workers.shops.terms import store
 
 

@@ -5,9 +5,9 @@ from enum import StrEnum
 from accounting.actions.context import Context
 from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
+from workers.payout.identity.verification.handlers import lock_verdicts
+from workers.payout.identity.verification.store import count_unverified
 from workers.payout.pauses.commands import submit_waiting
-from workers.payout.verification.handlers import lock_verdicts
-from workers.payout.verification.store import count_unverified
 from workers.shops.terms import store
 
 

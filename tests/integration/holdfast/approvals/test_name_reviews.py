@@ -2,7 +2,7 @@
 
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
-from tests.integration.workers.payout.verification.verification_support import require
+from tests.integration.workers.payout.identity.verification.verification_support import require
 from tests.workflow_support.events import DESTINATION
 
 

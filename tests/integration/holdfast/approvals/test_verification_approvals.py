@@ -4,7 +4,7 @@ import pytest
 
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.console.office import text_of
-from tests.integration.workers.payout.verification.verification_support import ago, state_of
+from tests.integration.workers.payout.identity.verification.verification_support import ago, state_of
 
 WHY = ("--why", "ticket 1")
 

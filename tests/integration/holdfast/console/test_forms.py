@@ -12,7 +12,7 @@ from holdfast.cli.app import main
 from holdfast.console.forms.catalogue import FORMS
 from tests.integration.holdfast.console.chores import a_credit
 from tests.integration.holdfast.console.office import open_office, text_of, value_of
-from tests.integration.workers.payout.verification.verification_support import require
+from tests.integration.workers.payout.identity.verification.verification_support import require
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
 
 SELLER = "shop=lantern&seller=s-4"

@@ -21,8 +21,8 @@ from tests.workflow_support.iso_connector import BankOfFiles
 from tests.workflow_support.seller_page import serving_page, visitor
 from tests.workflow_support.takes import connector_by_hand, take
 from workers.escrow.clawbacks.commands import AddClawback
+from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.instructions import BankStatus, TransferAnswer
-from workers.payout.passwords.commands import ResetPassword
 from workers.payout.pauses.commands import PausePayouts
 from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
 from workers.payout.withdrawals.limit_commands import ChangeShopLimits

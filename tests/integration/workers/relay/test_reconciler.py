@@ -18,7 +18,7 @@ from tests.workflow_support.events import bank_credited, credit_data, order_data
 from tests.workflow_support.harness import Harness
 from workers.messages import ReleaseHold
 from workers.payment.orders import handlers as payment
-from workers.payout.passwords import handlers as passwords
+from workers.payout.identity.passwords import handlers as passwords
 from workers.relay import store
 from workers.relay.reconciler import sweep
 from workers.relay.store import find_unheld_payments

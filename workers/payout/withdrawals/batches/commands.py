@@ -15,8 +15,8 @@ from accounting.actions.result import Result, Table
 from accounting.amounts import money
 from accounting.errors import NotYet
 from infra.postgres.engine import read_now
-from workers.payout.destinations.accounts import find_shared_accounts
-from workers.payout.destinations.store import find_active_shops
+from workers.payout.identity.destinations.accounts import find_shared_accounts
+from workers.payout.identity.destinations.store import find_active_shops
 from workers.payout.withdrawals.batches import store
 from workers.payout.withdrawals.batches.decisions import Mentioned, find_resets
 from workers.payout.withdrawals.batches.selection import BatchSelection, lock_and_select

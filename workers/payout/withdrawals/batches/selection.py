@@ -8,8 +8,8 @@ from sqlalchemy import Connection
 from accounting.journal.debts import lock_standing_debts
 from infra.crypto.encryption import Vault
 from ledger.ids import SellerId, ShopId
+from workers.payout.identity.passwords.store import lock_sellers
 from workers.payout.ids import payout_id_of
-from workers.payout.passwords.store import lock_sellers
 from workers.payout.pauses.store import share_pauses
 from workers.payout.withdrawals.batches.decisions import (
     NO_LONGER_IN_REVIEW,

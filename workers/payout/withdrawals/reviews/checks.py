@@ -6,9 +6,9 @@ from sqlalchemy import Connection
 
 from infra.crypto.encryption import Vault
 from ledger.ids import SellerId
-from workers.payout.destinations.accounts import find_refused
-from workers.payout.destinations.store import DestinationKey
-from workers.payout.verification.names import find_mismatches
+from workers.payout.identity.destinations.accounts import find_refused
+from workers.payout.identity.destinations.store import DestinationKey
+from workers.payout.identity.verification.names import find_mismatches
 from workers.payout.withdrawals.reviews.decisions import AccountChecks
 from workers.payout.withdrawals.store import find_changes
 

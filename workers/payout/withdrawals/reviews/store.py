@@ -14,9 +14,9 @@ from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from ledger.states import Purpose
 from workers.payout.earlier_events_store import find_open_attempts
+from workers.payout.identity.passwords.reset_store import awaits_first_review_sql, undecided_resets_sql
+from workers.payout.identity.verification.store import find_unverified
 from workers.payout.ids import payout_id_of
-from workers.payout.passwords.reset_store import awaits_first_review_sql, undecided_resets_sql
-from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals.decisions import Limit, Limits, Usage
 from workers.payout.withdrawals.limit_store import (
     counts_towards_limits_sql,

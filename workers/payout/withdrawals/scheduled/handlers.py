@@ -21,10 +21,10 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import DecideScheduledPayouts
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import is_replay_open
-from workers.payout.destinations import store as seller_store
 from workers.payout.earlier_events import defer_runs
+from workers.payout.identity.destinations import store as seller_store
+from workers.payout.identity.passwords import store as password_store
 from workers.payout.ids import other_event_ids, withdrawal_answer_id
-from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import (

@@ -10,7 +10,7 @@ from sqlalchemy import Connection
 from accounting.journal.postings import SellerCurrency
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.ordering.replay_store import is_replay_open
-from workers.payout.destinations.store import find_active_shops
+from workers.payout.identity.destinations.store import find_active_shops
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import run_id, utc_date

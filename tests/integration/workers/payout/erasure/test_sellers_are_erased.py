@@ -22,8 +22,8 @@ from tests.workflow_support.links import add_link
 from tests.workflow_support.schedules import allow_schedules
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.payout.erasure.commands import EraseSeller
-from workers.payout.links.store import find_live_link
-from workers.payout.passwords.commands import ResetPassword
+from workers.payout.identity.links.store import find_live_link
+from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
@@ -189,7 +189,7 @@ def test_enrolment_overtaken_by_an_erasure_stores_nothing(harness, platform, mon
         erase(harness, platform, seller)
     else:
         monkeypatch.setattr(
-            "workers.payout.passwords.handlers.failpoint",
+            "workers.payout.identity.passwords.handlers.failpoint",
             lambda name: name == "password: checked" and erase(harness, platform, seller),
         )
     harness.run()

@@ -29,7 +29,7 @@ from workers.payment.statement_entries import handlers as payment
 from workers.payment.statement_entries.commands import CombineCredits, ReturnCredit
 from workers.payout.bank import HttpBank
 from workers.payout.gate.store import find_open_transfers
-from workers.payout.passwords.commands import ResetPassword
+from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import AddShopDestination
 from workers.payout.transfers.platform_payout_commands import ApproveShopPayout, ProposeShopPayout
 from workers.shops.terms.commands import UpdateShop

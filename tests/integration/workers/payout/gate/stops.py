@@ -18,10 +18,10 @@ from tests.integration.workers.payout.gate.market import (
 )
 from workers.banking.files.commands import DiscardBankFile
 from workers.messages import SubmitCreditReturn
+from workers.payout.identity.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.pauses.commands import PausePayouts, ResumePayouts, submit_waiting
 from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
 from workers.payout.transfers.platform_payout_commands import RejectShopPayout
-from workers.payout.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
 
 

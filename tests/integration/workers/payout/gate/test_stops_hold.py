@@ -96,7 +96,7 @@ def test_stop_racing_the_upload_start_reports_that_it_is_too_late(market, name):
         ("freeze", "workers.payout.sellers.commands.with_stop_report"),
         ("pause", "workers.payout.pauses.commands.with_stop_report"),
         ("removal", "workers.payout.withdrawals.processing.end_schedules"),
-        ("reset", "workers.payout.passwords.commands.with_stop_report"),
+        ("reset", "workers.payout.identity.passwords.commands.with_stop_report"),
     ],
 )
 def test_an_upload_waits_for_a_stop_that_is_about_to_commit(market, name, at):

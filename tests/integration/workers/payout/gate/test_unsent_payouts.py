@@ -8,7 +8,7 @@ import pytest
 from accounting.errors import CommandFailed
 from tests.integration.workers.payout.gate.market import WITHDRAWAL
 from tests.integration.workers.payout.gate.stops import STOPS, commit_file, discard_file
-from tests.integration.workers.payout.verification.verification_support import ago
+from tests.integration.workers.payout.identity.verification.verification_support import ago
 from tests.workflow_support.banks import NEVER_SEEN, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import unfinalized

@@ -39,8 +39,8 @@ from tests.workflow_support.links import by_agent
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.ordering.handlers import record_failure
+from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.instructions import BankStatus, TransferAnswer
-from workers.payout.passwords.commands import ResetPassword
 from workers.payout.pauses.commands import PausePayouts, ResumePayouts
 from workers.payout.sellers.commands import freeze_seller
 from workers.payout.withdrawals.commands import RejectWithdrawal

@@ -15,7 +15,7 @@ from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh, regis
 from tests.workflow_support.links import RETURN_URL, add_link, by_agent, enable_page, link_requested
 from workers.ordering.handlers import record_failure
 from workers.ordering.store import delete_processed_events, find_awaited_queues
-from workers.payout.links import store
+from workers.payout.identity.links import store
 from workers.payout.sellers.handlers import receive_seller_events
 from workers.payout.withdrawals.handlers import receive_withdrawals
 from workers.recovery.replay.store import ask_for_replay, give_up_replay

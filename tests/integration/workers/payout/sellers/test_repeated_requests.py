@@ -7,7 +7,7 @@ from infra.postgres.roles import role_name
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import DESTINATION, PASSWORD, WRONG_PASSWORD
 from workers.payout.erasure.commands import EraseSeller
-from workers.payout.passwords.repeats import MAX_MISMATCHES
+from workers.payout.identity.passwords.repeats import MAX_MISMATCHES
 
 CORRECTED = DESTINATION | {"iban": "GB82WEST12345698765432"}
 CONFLICT = "conflicting_duplicate"

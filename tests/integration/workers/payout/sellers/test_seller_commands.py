@@ -6,7 +6,7 @@ from tests.integration.command_support.command_runs import Holdfast, actions_on
 from tests.integration.conftest import harness, platform
 from tests.workflow_support.events import WRONG_PASSWORD, SellersPlatform, fresh
 from tests.workflow_support.harness import Harness, command_of
-from workers.payout.passwords import handlers as password_handlers
+from workers.payout.identity.passwords import handlers as password_handlers
 
 # Overrides this pool's fixtures, whose bank settles nothing.
 __all__ = ["harness", "platform"]

@@ -1,6 +1,11 @@
 """A shop whose withdrawals wait for a batch."""
 
-from tests.integration.workers.payout.verification.verification_support import ago, paid, require, run
+from tests.integration.workers.payout.identity.verification.verification_support import (
+    ago,
+    paid,
+    require,
+    run,
+)
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     OVER_LIMIT,
     let_time_pass,
@@ -8,7 +13,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     withdrawal_answers,
 )
 from tests.workflow_support.events import fresh
-from workers.payout.passwords.commands import ResetPassword
+from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.withdrawals.batches import commands
 
 

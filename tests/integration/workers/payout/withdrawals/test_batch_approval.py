@@ -5,7 +5,7 @@ import pytest
 from accounting.errors import NotYet
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from tests.integration.command_support.data_losses import record_a_loss
-from tests.integration.workers.payout.verification.verification_support import ago, paid, run
+from tests.integration.workers.payout.identity.verification.verification_support import ago, paid, run
 from tests.integration.workers.payout.withdrawals.batch_support import Shop
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     NEW_PASSWORD,

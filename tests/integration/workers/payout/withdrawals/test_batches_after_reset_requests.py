@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from accounting.errors import CommandFailed
-from tests.integration.workers.payout.verification.verification_support import run
+from tests.integration.workers.payout.identity.verification.verification_support import run
 from tests.integration.workers.payout.withdrawals.batch_support import Shop
 from tests.integration.workers.payout.withdrawals.withdrawal_support import NEW_PASSWORD
 from tests.workflow_support.events import PASSWORD
 from tests.workflow_support.harness import unfinalized
-from workers.payout.passwords import decisions
-from workers.payout.passwords.commands import ResetPassword
+from workers.payout.identity.passwords import decisions
+from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.withdrawals.commands import ApproveWithdrawal
 
 

@@ -17,7 +17,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 from tests.workflow_support.events import WRONG_PASSWORD, SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, Harness
 from tests.workflow_support.races import side_by_side
-from workers.payout.passwords import handlers as password_handlers
+from workers.payout.identity.passwords import handlers as password_handlers
 from workers.relay.reconciler import sweep
 
 

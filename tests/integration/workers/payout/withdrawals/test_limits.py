@@ -15,7 +15,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 from tests.workflow_support.events import WRONG_PASSWORD, SellersPlatform
 from tests.workflow_support.harness import Harness, command_of
 from tests.workflow_support.races import met_at_a_lock
-from workers.payout.passwords import handlers as password_handlers
+from workers.payout.identity.passwords import handlers as password_handlers
 
 
 def test_withdrawal_over_the_per_withdrawal_limit_waits_indefinitely_for_review(

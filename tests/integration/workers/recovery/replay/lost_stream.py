@@ -6,7 +6,7 @@ from infra.rabbitmq.kept_inbound import KeptMessage
 from infra.rabbitmq.messages import Delivery
 from infra.rabbitmq.topology import QUEUE_OF_EVENT
 from schemas.envelope import BATCH_CONTENT_TYPE, SINGLE_CONTENT_TYPE
-from tests.integration.workers.payout.passwords.replay_steps import poll
+from tests.integration.workers.payout.identity.passwords.replay_steps import poll
 from workers.recovery.replay.store import find_arrivals
 from workers.recovery.replay.stream_events import LostPeriod
 from workers.recovery.replay.verification import Verifier

@@ -6,7 +6,7 @@ import pytest
 from sqlalchemy import text
 
 from schemas.inbound import INBOUND
-from tests.integration.workers.payout.passwords.replay_steps import in_doubt, poll, replaying, scan
+from tests.integration.workers.payout.identity.passwords.replay_steps import in_doubt, poll, replaying, scan
 from tests.integration.workers.recovery.replay.lost_stream import Stream, deliver, verify
 from tests.unit.schemas.schema_examples import VALID_DATA
 from tests.workflow_support import events as sent

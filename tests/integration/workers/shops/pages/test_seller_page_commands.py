@@ -5,7 +5,7 @@ import pytest
 from tests.integration.command_support.command_runs import a_public_key, actions_on
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link
-from workers.payout.links.store import find_live_link
+from workers.payout.identity.links.store import find_live_link
 
 ENABLE = ("shop", "page", "enable")
 DISABLE = ("shop", "page", "disable")
