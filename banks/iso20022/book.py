@@ -12,9 +12,9 @@ import structlog
 from pydantic import ValidationError
 from sqlalchemy import Connection, Engine
 
+from banks.ibans import is_iban
 from banks.interface import Answer, Submitted
 from banks.iso20022.formats.pain001 import Payee, is_writable, read_payment_file
-from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments import store
 from banks.iso20022.payments.cancelling import recall_cancellation
 from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route, make_payee

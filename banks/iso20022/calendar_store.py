@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 
 from sqlalchemy import Connection, text
 
-from banks.iso20022.calendars import BankDays, StatementCalendar
+from banks.calendars import BankDays, StatementCalendar
 
 
 def find_calendar(connection: Connection, bank_id: str) -> StatementCalendar | None:

@@ -25,8 +25,8 @@ from pydantic import (
     model_validator,
 )
 
-from banks.iso20022.calendars import BankDays, StatementCalendar
-from banks.iso20022.ibans import check_iban, iban_country
+from banks.calendars import BankDays, StatementCalendar
+from banks.ibans import check_iban, iban_country
 from infra.files import BadText, read_text
 from ledger.references import comparable
 from schemas.bank_numbers import CLEARING_SYSTEMS, find_bank_code_problem

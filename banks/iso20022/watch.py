@@ -10,7 +10,7 @@ from typing import Any
 import structlog
 from sqlalchemy import Connection, text
 
-from banks.iso20022.calendars import BankDays
+from banks.calendars import BankDays
 from banks.iso20022.payments.gate_store import is_stopped_sql
 from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql
 from banks.iso20022.profile import Profile

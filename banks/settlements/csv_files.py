@@ -10,7 +10,7 @@ from typing import Final
 
 from bs4 import UnicodeDammit
 
-from banks.iso20022.formats.amounts import WrongAmount, minor_units
+from banks.amounts import WrongAmount, minor_units
 from banks.iso20022.formats.lenient_text import read_text
 from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
 from schemas.currencies import CURRENCY_DIGITS

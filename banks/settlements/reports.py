@@ -10,7 +10,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from banks.iso20022.formats.amounts import WrongAmount, decimal_text
+from banks.amounts import WrongAmount, decimal_text
 from banks.iso20022.formats.detection import ASK_FOR
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from playwright.sync_api import expect
 
-from banks.iso20022.calendars import is_target_holiday
+from banks.calendars import is_target_holiday
 from banks.iso20022.formats.pain001 import with_execution_day
 from tests.console import banking_by_hand as steps
 from tests.console.browser import chromium

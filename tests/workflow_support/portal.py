@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import httpx
 
-from banks.iso20022.calendars import is_target_holiday
+from banks.calendars import is_target_holiday
 from holdfast.launcher.catalogue import python_command
 from holdfast.sandbox.ports import choose_ports
 from tests.workflow_support.by_hand import zipped

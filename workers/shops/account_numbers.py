@@ -5,7 +5,7 @@ from schwifty.exceptions import SchwiftyException
 from sqlalchemy import Connection
 
 from accounting.errors import CommandFailed
-from banks.iso20022.ibans import check_iban, is_qr_iban
+from banks.ibans import check_iban, is_qr_iban
 from ledger.references import comparable
 from workers.shops.collection.store import find_other_bank_of_iban
 
@@ -14,7 +14,7 @@ def is_registry_iban(account_key: str) -> bool:
     """
     Return whether an account number is a valid IBAN in its country's format, and so unique across banks.
 
-    `banks.iso20022.ibans.is_iban` tests only the check digits. One in 97 domestic numbers of that
+    `banks.ibans.is_iban` tests only the check digits. One in 97 domestic numbers of that
     shape passes by chance, and two banks may both use such a number.
     """
     try:

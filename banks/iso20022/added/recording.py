@@ -7,6 +7,7 @@ from typing import Final
 
 from sqlalchemy import Connection
 
+from banks.amounts import decimal_text
 from banks.iso20022.added.preview import (
     Change,
     MemberPreview,
@@ -15,7 +16,6 @@ from banks.iso20022.added.preview import (
     StatementPreview,
     Totals,
 )
-from banks.iso20022.formats.amounts import decimal_text
 from banks.iso20022.formats.answers import NO_REASON
 from banks.iso20022.formats.entries import Entry, EntryFormat, Party
 from banks.iso20022.payments import store

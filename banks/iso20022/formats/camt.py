@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lxml import etree
 
-from banks.iso20022.formats.amounts import WrongAmount, day_of, in_zone, local_time, minor_units
+from banks.amounts import WrongAmount, day_of, in_zone, local_time, minor_units
 from banks.iso20022.formats.detection import EXPORT_INSTEAD
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
 from banks.iso20022.formats.messages import MessageKind, Unreadable

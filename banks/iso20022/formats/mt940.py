@@ -19,12 +19,12 @@ from typing import Any, NamedTuple
 import mt940
 from bs4.dammit import UnicodeDammit
 
-from banks.iso20022.formats.amounts import WrongAmount, minor_units
+from banks.amounts import WrongAmount, minor_units
+from banks.ibans import find_ibans
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
 from banks.iso20022.formats.lenient_text import CHUNK_BYTES, decode, read_text, wide_encoding
 from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
 from banks.iso20022.formats.references import given
-from banks.iso20022.ibans import find_ibans
 
 # The library logs the content of fields that it cannot parse, which names payers.
 logging.getLogger("mt940").setLevel(logging.CRITICAL)

@@ -15,10 +15,10 @@ from xml.sax.saxutils import escape
 
 from anyascii import anyascii
 
-from banks.iso20022.formats.amounts import WrongAmount, decimal_text, minor_units
+from banks.amounts import WrongAmount, decimal_text, minor_units
+from banks.ibans import EEA, iban_country, is_iban
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.xml_files import Fields, read_elements
-from banks.iso20022.ibans import EEA, iban_country, is_iban
 from banks.iso20022.profile import Account, Payments
 from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress

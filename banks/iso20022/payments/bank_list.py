@@ -6,10 +6,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from banks.iso20022.formats.amounts import WrongAmount
+from banks.amounts import WrongAmount
+from banks.ibans import check_iban
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.own_ids import file_ids_in
-from banks.iso20022.ibans import check_iban
 from banks.settlements.csv_files import (
     Row,
     decode_list,

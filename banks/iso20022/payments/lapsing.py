@@ -3,7 +3,7 @@
 from datetime import date, timedelta
 from typing import Final
 
-from banks.iso20022.calendars import BankDays
+from banks.calendars import BankDays
 
 WAITING_BUSINESS_DAYS: Final = 3
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
+from banks.ibans import check_digits, iban_country
 from banks.iso20022.formats.pain001 import MAX_NAME, Payee
-from banks.iso20022.ibans import check_digits, iban_country
 from banks.iso20022.payments.schemes import Route, choose_route
 from banks.iso20022.profile import Account, Payments, Profile
 from schemas.countries import COUNTRIES

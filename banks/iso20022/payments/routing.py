@@ -9,7 +9,7 @@ from typing import Final
 
 from pydantic import BaseModel
 
-from banks.iso20022.ibans import iban_country, is_qr_iban
+from banks.ibans import iban_country, is_qr_iban
 from banks.iso20022.payments import schemes
 from banks.iso20022.profile import Account, Payments, Profile
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, replace
 from datetime import date, datetime
 
+from banks.ibans import EEA, SEPA_AREA, iban_country
 from banks.iso20022.formats.pain001 import SEPA, Payee, is_writable
-from banks.iso20022.ibans import EEA, SEPA_AREA, iban_country
 from banks.iso20022.profile import Account, Payments, Profile
 from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress

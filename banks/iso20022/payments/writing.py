@@ -18,7 +18,7 @@ from typing import Any
 import structlog
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022.calendars import last_due
+from banks.calendars import last_due
 from banks.iso20022.formats.own_ids import new_file_id
 from banks.iso20022.formats.pain001 import (
     Payee,

@@ -11,8 +11,8 @@ from datetime import date
 from enum import StrEnum
 from itertools import accumulate, pairwise
 
-from banks.iso20022.calendars import BankDays, StatementCalendar
-from banks.iso20022.formats.amounts import decimal_text
+from banks.amounts import decimal_text
+from banks.calendars import BankDays, StatementCalendar
 from ledger.statement_order import Extent, in_order
 
 

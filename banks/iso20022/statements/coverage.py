@@ -4,7 +4,7 @@ from datetime import date, timedelta
 
 from sqlalchemy import Connection
 
-from banks.iso20022.calendars import StatementCalendar
+from banks.calendars import StatementCalendar
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.continuity import Break, find_problems
 

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from sqlalchemy import Connection
 
-from banks.iso20022.formats.amounts import decimal_text
+from banks.amounts import decimal_text
 from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.references import MAX_REFERENCE, text_of

@@ -9,12 +9,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Self
 
+from banks.ibans import is_iban
 from banks.iso20022.formats.answers import NO_REASON
 from banks.iso20022.formats.entries import Detail, Entry, Party
 from banks.iso20022.formats.own_ids import as_ours, file_ids_in, ids_in_field, searched_text, transfer_ids_in
 from banks.iso20022.formats.reason_codes import reason_code
 from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
-from banks.iso20022.ibans import is_iban
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements.batches import OpenBatch, Shown, not_shown, split, split_as_release_0_2
 from ledger.references import comparable

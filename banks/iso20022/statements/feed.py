@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from sqlalchemy import Connection, Engine, text
 
-from banks.iso20022.formats.amounts import booked_at
+from banks.amounts import booked_at
 from banks.publishing import BankEvent
 from banks.settlements import store as settlement_store
 from infra.postgres.deployment import Gate

@@ -13,7 +13,7 @@ import msgspec
 import structlog
 from sqlalchemy import Connection
 
-from banks.iso20022.formats.amounts import booked_at
+from banks.amounts import booked_at
 from banks.iso20022.formats.entries import Entry
 from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, spellings, transfer_ids_in
 from banks.iso20022.formats.references import MAX_REFERENCE

@@ -8,9 +8,9 @@ from pathlib import Path
 import structlog
 from sqlalchemy import Connection, text
 
+from banks.ibans import is_other_account
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import read_payment_file
-from banks.iso20022.ibans import is_other_account
 from banks.iso20022.payments import store
 from banks.iso20022.transport.kept_files import payment_file_path
 from infra.postgres.lookups import lookup_sql

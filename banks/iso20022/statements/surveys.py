@@ -8,8 +8,8 @@ from datetime import date
 from itertools import groupby
 from pathlib import Path
 
+from banks.amounts import decimal_text
 from banks.iso20022.formats import camt, mt940
-from banks.iso20022.formats.amounts import decimal_text
 from banks.iso20022.formats.detection import Format, format_of
 from banks.iso20022.formats.entries import Entry, EntryFormat, Statement
 from banks.iso20022.formats.messages import Unreadable

@@ -15,8 +15,8 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.reconciliation.manual_refund_store import RefundFit, find_refund_fits
+from banks.calendars import BankDays
 from banks.iso20022.calendar_store import find_paying_calendar
-from banks.iso20022.calendars import BankDays
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_files
 from infra.postgres.engine import read_now
 from workers.banking.files.debit_store import find_debits_in_suspense, find_unbooked_assignments

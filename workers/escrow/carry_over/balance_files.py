@@ -6,7 +6,7 @@ from itertools import islice
 from typing import Final
 
 from accounting.actions.fields import check_external_id
-from banks.iso20022.formats.amounts import WrongAmount
+from banks.amounts import WrongAmount
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
     Header,

@@ -16,7 +16,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
-from banks.iso20022.ibans import check_iban
+from banks.ibans import check_iban
 from infra.postgres.deployment import Gate
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId

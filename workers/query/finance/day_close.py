@@ -22,8 +22,8 @@ from accounting.reconciliation.store import (
     find_statements,
 )
 from accounting.safeguarding.store import find_currencies
+from banks.calendars import StatementCalendar
 from banks.iso20022.calendar_store import find_calendar
-from banks.iso20022.calendars import StatementCalendar
 from banks.iso20022.statements.continuity import days_to_export, export_advice, is_gap_explained
 from infra.postgres.engine import lift_time_outs, read_now
 

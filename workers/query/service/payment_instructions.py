@@ -8,9 +8,9 @@ from sqlalchemy import Connection, Row, text
 from accounting.facts import is_unpaid_sql, left_of_credit_sql
 from accounting.reconciliation.standing_rule_store import deadline_sql, lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
-from banks.iso20022.formats.amounts import decimal_text
+from banks.amounts import decimal_text
+from banks.ibans import EEA, SEPA_AREA, is_iban
 from banks.iso20022.formats.typed_references import is_creditor_reference
-from banks.iso20022.ibans import EEA, SEPA_AREA, is_iban
 from infra.postgres.references import comparable_sql, prefixes_sql
 from ledger.references import comparable
 from schemas.answers import PaymentInstructions

@@ -11,8 +11,8 @@ import pytest
 from sqlalchemy import Engine
 
 from accounting.reconciliation.store import find_operating_accounts
+from banks.calendars import StatementCalendar
 from banks.iso20022.calendar_store import save_calendar
-from banks.iso20022.calendars import StatementCalendar
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.statements.feed import JournalFeed
 from holdfast.sandbox.bank_accounts import find_commands

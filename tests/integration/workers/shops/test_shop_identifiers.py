@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from banks.iso20022.ibans import is_iban
+from banks.ibans import is_iban
 from tests.integration.command_support.command_runs import Holdfast, a_public_key
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
 from tests.workflow_support.harness import Harness, unfinalized

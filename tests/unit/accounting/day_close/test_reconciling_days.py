@@ -6,7 +6,7 @@ from itertools import permutations
 import pytest
 
 from accounting.reconciliation.store import OperatingAccount, Statement
-from banks.iso20022.calendars import StatementCalendar
+from banks.calendars import StatementCalendar
 from ledger.statement_order import in_order
 from workers.query.finance.day_close import days_without_statement
 

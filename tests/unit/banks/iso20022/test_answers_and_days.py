@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from prometheus_client import REGISTRY
 
-from banks.iso20022.calendars import BankDays, is_target_holiday, last_due
+from banks.calendars import BankDays, is_target_holiday, last_due
 from banks.iso20022.formats.answers import read_returns
 from banks.iso20022.profile import BadProfile, read_profile
 from banks.iso20022.statements.continuity import Break, ReadStatement, find_problems

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from banks.iso20022.calendars import BankDays
+from banks.calendars import BankDays
 from banks.iso20022.payments.take_store import TakenFile
 from banks.iso20022.profile import BadProfile, read_profile
 from tests.workflow_support.takes import PROFILE_BY_HAND

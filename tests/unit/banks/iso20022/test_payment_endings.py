@@ -4,8 +4,8 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from banks.iso20022.calendars import StatementCalendar
-from banks.iso20022.ibans import is_other_account
+from banks.calendars import StatementCalendar
+from banks.ibans import is_other_account
 from banks.iso20022.payments.lapsing import first_day_to_cancel
 from workers.banking.files.awaited_debits import waits_until
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
+from banks.ibans import check_digits, is_iban, is_qr_iban
 from banks.iso20022.formats.pain001 import (
     Payee,
     Payment,
@@ -18,7 +19,6 @@ from banks.iso20022.formats.pain001 import (
     sepa_text,
     write_payment_file,
 )
-from banks.iso20022.ibans import check_digits, is_iban, is_qr_iban
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.schemes import UnwritableTransfer, choose_route
 from banks.iso20022.profile import Account, BadProfile, Bank, Payments, Profile, read_profile

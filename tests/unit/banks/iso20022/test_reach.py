@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from banks.ibans import SEPA_AREA
 from banks.iso20022.formats.pain001 import Payee
-from banks.iso20022.ibans import SEPA_AREA
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route
 from banks.iso20022.profile import read_profile

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from banks.iso20022.formats.amounts import booked_at
+from banks.amounts import booked_at
 from banks.iso20022.formats.camt import kind_of, read_statements
 from banks.iso20022.formats.entries import Entry, Statement
 from banks.iso20022.formats.messages import MessageKind, Unreadable

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, time, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
 
+from banks.ibans import check_digits
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.formats.pain001 import read_payment_file
-from banks.iso20022.ibans import check_digits
 from banks.iso20022.payments.store import claim_journal
 from banks.iso20022.profile import read_profile
 from tests.integration.command_support.client_accounts import BY_TWO, record_closed_days

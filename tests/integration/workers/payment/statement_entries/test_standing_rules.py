@@ -10,7 +10,7 @@ import pytest
 
 from accounting.errors import CommandFailed
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
-from banks.iso20022.formats.amounts import decimal_text
+from banks.amounts import decimal_text
 from banks.iso20022.transport.kept_files import write_durably
 from banks.keys import make_signing_key
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_INTAKE
