@@ -26,7 +26,8 @@ UPWARDS = {
 }
 
 
-def frees_operator_commands(ignored, pool):
+def frees_operator_commands(ignored, package):
+    pool = ".".join(package.split(".")[:2])
     return re.fullmatch(rf"{pool}\.(\*\*\.commands|[\w.]+_commands) -> {pool}\.\*\*", ignored)
 
 
@@ -34,7 +35,7 @@ def test_import_contract_exceptions_do_not_increase():
     exceptions = {
         contract["name"]: [
             ignored
-            for ignored in contract.get("ignore_imports", ())
+            for ignored in contract.get("ignored_imports", ())
             if not any(frees_operator_commands(ignored, pool) for pool in POOLS if ORDERS[pool] is contract)
         ]
         for contract in LINTER["contracts"]

@@ -89,7 +89,7 @@ _OTHER_BEGINNING: Final = """(
 
 
 def unassigned_case_sql(loss: str) -> str:
-    """SQL for a loss's case as `ledger.cards.cases.deduct_assignments` returns it; null if it is unchanged."""
+    """SQL for a loss's case as `ledger.cards.cases.deduct_assignments` returns it; null if unchanged."""
     case = f"{loss}.card_case"
     rank = standing_rank_sql(kind=f"{case} ->> 'kind'", outcome=f"{case} ->> 'outcome'")
     return f"""(

@@ -200,9 +200,9 @@ _OF_SELLERS: Final = f"""
     ) AS rest
     WHERE lost.minor > 0
 """
-# The rule of `ledger.cards.totals`, stated again from the rows. `lost` is what is deducted beyond the declared
-# refunds. Sellers bear it, up to the order's amount, except what does not fit the named ones. Each share may
-# be rounded twice. An order whose losses wait for cover is only checked for adding up.
+# The rule of `ledger.cards.totals`, stated again from the rows. `lost` is what is deducted beyond the
+# declared refunds. Sellers bear it, up to the order's amount, except what does not fit the named ones. Each
+# share may be rounded twice. An order whose losses wait for cover is only checked for adding up.
 _CARD_LOSSES_COUNT_ONCE = f"""
     SELECT 'order ' || p.shop_id || '/' || p.order_id AS example,
            lines.is_unmatched

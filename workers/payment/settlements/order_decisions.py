@@ -1,8 +1,8 @@
 """
 Pure rules for which of a card order's open settlement lines can be applied, and what they change together.
 
-The amounts follow from `ledger.cards.totals`. Release 0.3.1 paired each line with a request instead. That rule
-is kept until `migrate --finalize`, and for orders that it booked differently until operators correct them.
+The amounts follow from `ledger.cards.totals`. Release 0.3.1 paired each line with a request instead. That
+rule is kept for the orders that it booked differently, until operators correct them.
 """
 
 from collections import defaultdict

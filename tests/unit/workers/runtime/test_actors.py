@@ -103,7 +103,7 @@ def test_a_pools_docstring_lists_its_queues_and_actors(pool, monkeypatch):
 @pytest.mark.parametrize("pool", POOLS)
 def test_pool_docstring_lists_its_tables_and_only_existing_events_and_files(pool):
     package = import_module(f"workers.{pool}")
-    rows = re.findall(r"^ +(\w+/) +(.+)", package.__doc__, re.MULTILINE)
+    rows = re.findall(r"^ +([\w/]+/) +(.+)", package.__doc__, re.MULTILINE)
     assert {(f"workers/{pool}/{folder}", table) for folder, tables in rows for table in tables.split()} == {
         (owner, table)
         for owner, tables in OWNERS.items()
