@@ -48,6 +48,11 @@ def test_import_contract_exceptions_do_not_increase():
     }, "lower a number when an exception goes; do not add one"
 
 
+def test_importers_of_the_connector_do_not_increase():
+    [contract] = [contract for contract in LINTER["contracts"] if contract["type"] == "protected"]
+    assert len(contract["allowed_importers"]) == 29, "lower the number when an importer goes"
+
+
 @pytest.mark.parametrize("pool", POOLS)
 def test_pool_docstring_lists_its_subpackages_in_layer_order(pool):
     table = import_module(pool).__doc__.partition("Subjects, lowest first.")[2].split("\n\n")[1]
