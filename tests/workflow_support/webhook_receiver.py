@@ -38,6 +38,7 @@ class Receiver:
         self.secret = secret or a_secret()
         self.answer = lambda _event: 204
         self.retry_after = ""
+        self.repeats_length = False
         self.requests = []
         self.released = threading.Event()
         receiver = self
@@ -59,6 +60,8 @@ class Receiver:
                 self.send_header("location", "/elsewhere")
                 self.send_header("retry-after", receiver.retry_after)
                 self.send_header("content-length", "0")
+                if receiver.repeats_length:
+                    self.send_header("content-length", "0")
                 self.end_headers()
 
             def log_message(self, *_):

@@ -28,6 +28,14 @@ _ADDRESS_CACHE_SECONDS: Final = 30.0
 # A short response is read and discarded, so that its connection can be used again.
 _DISCARD_BYTES: Final = 64 << 10
 _DISCARD_SECONDS: Final = 0.5
+# The statuses of responses that aiohttp refuses, by how its message begins. The rest quotes the endpoint.
+_INVALID_RESPONSES: Final = {
+    "Duplicate Content-Length": "response repeats Content-Length",
+    "Invalid character in Content-Length": "response has an invalid Content-Length",
+    "Transfer-Encoding can't be present with": "response has both Content-Length and Transfer-Encoding",
+    "Content-Length can't be present with": "response has both Content-Length and Transfer-Encoding",
+    "Too many headers": "response has too many headers",
+}
 
 
 class _NotSent(Exception):
@@ -157,7 +165,13 @@ class EndpointClient:
 def _describe(error: Exception) -> str:
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return "invalid certificate"
-    return "connection failed" if isinstance(error, aiohttp.ClientConnectorError) else "no valid response"
+    if isinstance(error, aiohttp.ClientConnectorError):
+        return "connection failed"
+    if isinstance(error, aiohttp.ClientResponseError):
+        for beginning, status in _INVALID_RESPONSES.items():
+            if error.message.startswith(beginning):
+                return status
+    return "no valid response"
 
 
 async def _discard(response: aiohttp.ClientResponse) -> None:

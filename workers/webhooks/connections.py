@@ -12,10 +12,9 @@ from aiohttp.tracing import Trace
 _CONNECT_SECONDS: Final = 5.0
 # Shorter than servers keep an idle connection, so that none is closed just as a request is sent.
 _KEEP_ALIVE_SECONDS: Final = 1.0
-# Of one header. A content security policy can exceed aiohttp's default of 8 KiB.
-_MAX_HEADER_BYTES: Final = 32 << 10
-# Of the status line and all headers.
+# Of the status line and all headers together. One header, such as a content security policy, may take it all.
 _MAX_HEAD_BYTES: Final = 100 << 10
+_MAX_HEADERS: Final = 1_000
 _END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
 
 
@@ -28,7 +27,8 @@ def open_session(tls: ssl.SSLContext, host: str) -> aiohttp.ClientSession:
         cookie_jar=aiohttp.DummyCookieJar(),
         trust_env=False,
         auto_decompress=False,
-        max_field_size=_MAX_HEADER_BYTES,
+        max_field_size=_MAX_HEAD_BYTES,
+        max_headers=_MAX_HEADERS,
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_SECONDS),
     )
 

@@ -102,6 +102,17 @@ def test_permanently_refused_event_blocks_no_other_and_is_never_dropped(a_shop, 
     assert "Nothing is left" in browser.read("/todo?kind=webhooks")
 
 
+def test_show_names_the_cause_of_an_invalid_response(a_shop):
+    shop = a_shop().connect()
+    shop.receiver.repeats_length = True
+    ids = shop.emit()
+    wait_until(lambda: shop.count("attempts > 0"), what="the attempt is recorded")
+    assert "last status: response repeats Content-Length" in shop.run("show").out
+    shop.receiver.repeats_length = False
+    shop.must("retry")
+    shop.wait_for(ids)
+
+
 def test_down_endpoint_gets_single_probes_and_the_backlog_after_recovery(a_shop):
     shop = a_shop().connect()
     shop.receiver.answer = lambda _event: 503

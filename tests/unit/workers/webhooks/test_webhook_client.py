@@ -95,6 +95,8 @@ def post_several(url, count, *, between=lambda: None, **options):
             statuses = [await status_of(client)]
             for _ in range(count - 1):
                 await asyncio.to_thread(between)
+                # A thread that ends at once is awaited without a turn of the loop. Any timer makes it read.
+                await asyncio.sleep(0.001)
                 statuses.append(await status_of(client))
             return statuses
         finally:
@@ -261,9 +263,37 @@ def test_a_long_response_is_not_read_to_its_end(network):
     assert len(network.addresses) == 2
 
 
-@pytest.mark.parametrize(("length", "status"), [(20_000, "HTTP 204"), (200_000, "no valid response")])
-def test_response_header_is_accepted_at_20_kb_and_invalid_at_200_kb(length, status):
+@pytest.mark.parametrize(("length", "status"), [(100_000, "HTTP 204"), (200_000, "no valid response")])
+def test_response_header_is_accepted_at_100_kb_and_invalid_at_200_kb(length, status):
     with raw_endpoint(answering(b"HTTP/1.1 204 OK\r\nx: " + b"x" * length + b"\r\n\r\n")) as url:
+        assert post(url) == status
+
+
+@pytest.mark.parametrize(("count", "status"), [(1_000, "HTTP 204"), (1_001, "response has too many headers")])
+def test_response_may_have_a_thousand_headers(count, status):
+    headers = b"".join(b"x-%d: a\r\n" % number for number in range(count))
+    with raw_endpoint(answering(b"HTTP/1.1 204 OK\r\n" + headers + b"\r\n")) as url:
+        assert post(url) == status
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        (b"content-length: 2\r\nContent-Length: 2", "response repeats Content-Length"),
+        (b"content-length: 2, 2", "response has an invalid Content-Length"),
+        (
+            b"content-length: 2\r\ntransfer-encoding: chunked",
+            "response has both Content-Length and Transfer-Encoding",
+        ),
+        (
+            b"transfer-encoding: chunked\r\ncontent-length: 2",
+            "response has both Content-Length and Transfer-Encoding",
+        ),
+        (b"Duplicate Content-Length", "no valid response"),
+    ],
+)
+def test_status_names_the_cause_of_an_ambiguous_response_length(headers, status):
+    with raw_endpoint(answering(b"HTTP/1.1 200 OK\r\n" + headers + b"\r\n\r\nok")) as url:
         assert post(url) == status
 
 
@@ -297,6 +327,7 @@ def test_unsolicited_response_is_not_used_for_the_next_request():
     has_sent = threading.Event()
 
     def answer_twice(connection):
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         read_request(connection)
         connection.sendall(b"HTTP/1.1 204 OK\r\n\r\n")
         is_idle.wait()
