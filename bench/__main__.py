@@ -215,7 +215,13 @@ def _measure_orders(options: argparse.Namespace, results: Results) -> None:
 
 def _measure_others(options: argparse.Namespace, results: Results) -> None:
     parts = options.parts
-    size = Size(options.seconds / 5, options.rounds, options.copies, options.payouts)
+    size = Size(
+        seconds=options.seconds / 5,
+        rounds=options.rounds,
+        copies=options.copies,
+        payouts=options.payouts,
+        entries=options.entries,
+    )
     for name in EXPERIMENTS:
         if name in parts:
             with _part(name, results):

@@ -2,12 +2,13 @@
 Runs an experiment on this checkout, alone or in turns with another commit.
 
 Each is measured by running this file with its code first on the import path, so the modules imported here
-may use only what both commits have. Both use this environment's packages.
+may use only what both commits have. Both use this Python, and each has the packages of its own lock file.
 """
 
 import compileall
 import json
 import logging
+import platform
 import subprocess
 import sys
 import tempfile
@@ -24,6 +25,15 @@ from measuring import MeasurementFailed
 from paired import Samples, take_turns
 
 from holdfast.sandbox.installation import CHECKOUT, LOCAL
+
+
+@dataclass(frozen=True, slots=True)
+class _Side:
+    """A commit's code, and the interpreter that has its packages."""
+
+    name: str
+    checkout: Path
+    python: Path
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,14 +59,12 @@ def compare(experiment: str, size: Size, *, against: str | None, say: Callable[[
     """Run an experiment. Both commits' installations stay up, but only one has work at any time."""
     commit = resolve_commit(against) if against else None
     with ExitStack() as stack:
-        checkouts = {"this checkout": CHECKOUT}
+        sides = [_Side("this checkout", CHECKOUT, Path(sys.executable))]
         if commit:
-            checkouts[commit] = stack.enter_context(_exported(commit))
-        sides = [
-            stack.enter_context(closing(_measure_in(checkout, name, experiment, size, say)))
-            for name, checkout in checkouts.items()
-        ]
-        return Comparison(EXPERIMENTS[experiment].title, commit, *take_turns(sides))
+            checkout = stack.enter_context(_exported(commit))
+            sides.append(_Side(commit, checkout, _install_packages(commit, checkout)))
+        reports = [stack.enter_context(closing(_measure_in(side, experiment, size, say))) for side in sides]
+        return Comparison(EXPERIMENTS[experiment].title, commit, *take_turns(reports))
 
 
 @contextmanager
@@ -70,17 +78,31 @@ def _exported(commit: str) -> Iterator[Path]:
         yield Path(folder)
 
 
-def _measure_in(
-    checkout: Path, name: str, experiment: str, size: Size, say: Callable[[str], None]
-) -> Iterator[Any]:
-    """Yield what `_serve` reports from a process that runs this checkout's code."""
+def _install_packages(commit: str, checkout: Path) -> Path:
+    """Give a commit a virtual environment, which later runs reuse; return its interpreter."""
+    environment = LOCAL / "bench" / f"venv-{commit}-python{platform.python_version()}"
+    python = environment / "bin" / "python"
+    commands = [
+        [sys.executable, "-m", "venv", environment],
+        [CHECKOUT / "tools" / "install_lock.sh", environment, checkout / "requirements" / "runtime.lock"],
+        [python, "-m", "pip", "install", "--no-build-isolation", "--no-deps", "--editable", checkout],
+    ]
+    for command in commands:
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise MeasurementFailed(f"the packages of {commit} could not be installed:\n{done.stderr}")
+    return python
+
+
+def _measure_in(side: _Side, experiment: str, size: Size, say: Callable[[str], None]) -> Iterator[Any]:
+    """Yield what `_serve` reports from a process that runs this side's code."""
     # Otherwise start-up would include compiling for only one of the two.
-    for folder in checkout.glob("[!.]*/"):
+    for folder in side.checkout.glob("[!.]*/"):
         if folder.name != "tests":
             compileall.compile_dir(folder, quiet=2)
     with subprocess.Popen(
-        [sys.executable, __file__, experiment, json.dumps(size)],
-        env=clean_environment() | {"PYTHONPATH": str(checkout)},
+        [side.python, __file__, experiment, json.dumps(size)],
+        env=clean_environment() | {"PYTHONPATH": str(side.checkout)},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -89,11 +111,12 @@ def _measure_in(
             if isinstance(report, str):
                 step = report
             else:
-                say(f"{name}, {step}: {'; '.join(f'{what} {value:,.1f}' for what, value in report.items())}")
+                figures = "; ".join(f"{what} {value:,.2f}" for what, value in report.items())
+                say(f"{side.name}, {step}: {figures}")
             yield report
             print(file=process.stdin, flush=True)
     if process.returncode != 0:
-        raise MeasurementFailed(f"{name} could not be measured")
+        raise MeasurementFailed(f"{side.name} could not be measured")
 
 
 def _serve(experiment: str, size: Size) -> None:

@@ -17,6 +17,7 @@ from measuring import Figures
 from operation import LATENCY_ORDERS_PER_SECOND, measure_idle, measure_latency
 from over_http import CALLERS, Api, count_round_trips, measure_many_callers, measure_one_caller, open_api
 from payday import CHEAP_HASHES, offer_schedules, prepared_payday
+from statement import connector_steps
 from trades import ONE_LARGE_SELLER, accept_cards
 from with_webhooks import MANY_CALLERS, hooked_shop, measure_hooked_orders, measure_lone_webhooks
 
@@ -43,6 +44,7 @@ class Size(NamedTuple):
     rounds: int
     copies: list[int]
     payouts: int
+    entries: int
 
     def orders(self, *, per_second: float) -> int:
         return max(3, round(self.seconds * per_second))
@@ -82,6 +84,10 @@ def _with_webhooks(size: Size) -> Steps:
         for _ in range(size.rounds):
             yield MANY_CALLERS, partial(measure_hooked_orders, shop, orders=size.orders(per_second=700))
             yield "a lone order", partial(measure_lone_webhooks, shop, orders=size.orders(per_second=3))
+
+
+def _with_statements(size: Size) -> Steps:
+    return connector_steps(entries=size.entries, rounds=size.rounds)
 
 
 def _counted(size: Size) -> Steps:
@@ -199,6 +205,7 @@ EXPERIMENTS = {
     "network": Experiment(f"A lone order with {_TWO_ZONES.servers_ms} ms to the servers", _between_zones),
     "counts": Experiment("PostgreSQL's work for an order", _counted),
     HTTP_WEBHOOKS: Experiment("Orders by HTTP, answers as webhooks", _with_webhooks),
+    "connector": Experiment("A camt.053 statement through the connector", _with_statements),
     "steady": Experiment("Each pool's cost for an order", _at_a_steady_rate),
     "copies": Experiment("Copies of each worker", _with_copies),
     "slow-bank": Experiment(f"A payday with a bank that takes {_SLOW_BANK.bank_ms} ms", _with_a_slow_bank),

@@ -152,7 +152,7 @@ def running_holdfast(*terms: str, network: Network | None = None, **variables: s
         installation = ProxiedInstallation(variables, network, of_proxy)
         stack.callback(_remove, installation)
         start_up = _start(installation)
-        shop_key = _register_shop(installation, *terms)
+        shop_key = add_shop(installation, SHOP, REFERENCE_PREFIX, *terms)
         shop_url = installation.shop_broker_url(SHOP)
         of_bank = Plan.load(installation.folders.plan).variables[BANK_PROCESS]
         bank_key = Ed25519PrivateKey.from_private_bytes(
@@ -184,18 +184,20 @@ def _start(installation: Installation) -> StartUp:
     return StartUp(ready_at - steps[0], ready_at - steps[-1])
 
 
-def add_shop(installation: Installation, shop: str, reference_prefix: str, *terms: str) -> None:
-    """Add a shop with the recommended terms, the shortest protection period, and these further `terms`."""
-    terms += ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", reference_prefix)
-    installation.run_command("shop", "create", shop, "--terms-only", "--period-starts", "funding", *terms)
+def add_shop(installation: Installation, shop: str, reference_prefix: str, *terms: str) -> Ed25519PrivateKey:
+    """
+    Add a shop with the recommended terms, the shortest protection period, and these further `terms`.
 
-
-def _register_shop(installation: Installation, *terms: str) -> Ed25519PrivateKey:
+    Returns its signing key.
+    """
     key = Ed25519PrivateKey.generate()
     public = base64.b64encode(key.public_key().public_bytes_raw()).decode()
-    add_shop(installation, SHOP, REFERENCE_PREFIX, *terms)
-    scopes = ("--scope", "orders", "--scope", "sellers")
-    installation.run_command("shop", "key", "add", SHOP, *scopes, "--ed25519", public)
+    terms += ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", reference_prefix)
+    # The URL makes it a shop that uses AMQP. It goes only into the shop's file, which nothing reads.
+    connection = ("--broker-url", "amqps://broker.invalid/holdfast", "--out", str(FOLDER / f"{shop}.json"))
+    installation.run_command(
+        "shop", "create", shop, "--period-starts", "funding", "--ed25519", public, *terms, *connection
+    )
     return key
 
 
