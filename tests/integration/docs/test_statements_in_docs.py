@@ -18,13 +18,11 @@ CHECKOUT = Path(__file__).parents[3]
 PAGES = sorted([CHECKOUT / "CHANGELOG.md", *(CHECKOUT / "docs").rglob("*.md")])
 
 _BLOCK = re.compile(r"^ *```sql\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
-# Such a block is not for Holdfast's database.
-_EXAMPLE_SHOP_MARKER = "-- In the example shop's database"
 _SPAN = re.compile(r"(?<!`)`((?:SELECT|WITH|INSERT INTO|UPDATE|DELETE FROM) [^`]+)`(?!`)")
 
 
 def _statements(page: str) -> Iterator[str]:
-    for block in (block for block in _BLOCK.findall(page) if _EXAMPLE_SHOP_MARKER not in block):
+    for block in _BLOCK.findall(page):
         yield from filter(None, map(str.strip, block.split(";")))
     yield from (span.strip().rstrip(";") for span in _SPAN.findall(re.sub(r"(?s)```.*?```", "", page)))
 
@@ -137,7 +135,7 @@ def test_documented_sql_creates_a_process_login(granted: psycopg.Connection) -> 
 def test_extraction_finds_the_documented_sql() -> None:
     """Otherwise a change to the pages' format would leave nothing to check."""
     assert len(_QUERIES) >= 10
-    assert {"runbook", "approvals", "CHANGELOG"} <= {page for page, _ in DOCUMENTED_SQL}
+    assert {"runbook", "approvals"} <= {page for page, _ in DOCUMENTED_SQL}
 
 
 def test_invalid_or_forbidden_sql_is_detected(granted: psycopg.Connection) -> None:

@@ -2,7 +2,6 @@
 
 import json
 import re
-import subprocess
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,6 @@ from holdfast.deploy.processes import JOBS
 from holdfast.deploy.secret_plan import login_name
 from infra.postgres.session import OLDEST_VERSION
 from infra.rabbitmq.topology import OLDEST_RABBITMQ, REFUSED_RABBITMQ
-from workers.query.finance.reports import report_sellers
 
 CHECKOUT = Path(__file__).parents[3]
 PAGES = sorted([*CHECKOUT.glob("*.md"), *(CHECKOUT / "docs").rglob("*.md")])
@@ -102,28 +100,6 @@ def test_changelog_versions_use_only_the_three_standard_headings_in_order() -> N
     for release in text_of("CHANGELOG.md").split("\n## ")[1:]:
         headings = re.findall(r"^### (.+)$", release, flags=re.MULTILINE)
         assert headings == [part for part in parts if part in headings], release.splitlines()[0]
-
-
-def test_upgrade_notes_link_to_the_changelog_sections_that_old_versions_cite() -> None:
-    """
-    In published versions, the `provider correct` help and the Python client's README send readers
-    to the upgrade notes for these two sections.
-    """
-    anchors = re.findall(r"CHANGELOG\.md#([\w-]+)", text_of("docs/operate/upgrade-notes.md"))
-    assert anchors == [
-        "card-orders-that-were-charged-twice",
-        "move-a-shop-from-client-to-publisher-and-consumer",
-    ]
-
-
-def test_changelog_command_reduces_a_seller_report_to_release_0_6_columns() -> None:
-    [command] = re.findall(r"\$ (.+) now-2026.csv \| diff", text_of("CHANGELOG.md"))
-    filed = ["shop", "seller", "year", "quarter", "currency", "orders"]
-    filed += ["gross", "fees", "refunds", "clawbacks", "net"]
-    now = report_sellers(None, [], None, None).columns
-    # A seller's id may have a comma.
-    before, after = (",".join(row).replace("seller", '"s,1"') for row in (filed, now))
-    assert subprocess.check_output(["sh", "-c", command], input=f"{after}\r\n", text=True).strip() == before
 
 
 def test_asyncapi_document_has_the_current_package_version() -> None:

@@ -197,7 +197,7 @@ class CorrectCardOrder(Command):
     Book an order that `provider overcharges` lists by its totals. Needs two operators.
 
     Its sellers get back what they bore twice. If the shop has compensated them already, read "Card orders
-    that were charged twice" in CHANGELOG.md first.
+    that were charged twice" in the runbook first.
     """
 
     policy = Policy("provider correct", Approval.TWO, "correcting a card order")

@@ -22,7 +22,7 @@ from workers.query.records.status import find_order_statuses
 
 A = {"a": 6_000}
 B = {"b": 4_000}
-CHANGELOG = Path(__file__).parents[5] / "CHANGELOG.md"
+RUNBOOK = Path(__file__).parents[5] / "docs/runbook.md"
 HEADER = (
     "automatic_payout_id,balance_transaction_id,reporting_category,payment_intent_id,gross,fee,net,currency"
 )
@@ -261,8 +261,8 @@ def test_loss_assignment_corrects_refund_charged_to_the_wrong_seller_after_charg
     assert cart.release() == [2_700, 1_800]
 
 
-def test_changelog_query_finds_a_chargeback_misattributed_to_a_complaint(new_cart):
-    blocks = re.findall(r"```sql\n(.+?)```", CHANGELOG.read_text(encoding="utf-8"), re.DOTALL)
+def test_runbook_query_finds_a_chargeback_misattributed_to_a_complaint(new_cart):
+    blocks = re.findall(r"```sql\n(.+?)```", RUNBOOK.read_text(encoding="utf-8"), re.DOTALL)
     [query] = [block for block in blocks if "dispute_shares" in block]
     right = new_cart()
     wrong = new_cart()
