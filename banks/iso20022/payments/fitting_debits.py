@@ -5,13 +5,16 @@ A fit proves nothing: yesterday's file of 100.00 may have been uploaded again in
 keeps those payments from being paid again, and makes the day's close wait for operators' decision.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, timedelta
+from functools import partial
 from typing import Final
 
 from sqlalchemy import Connection, text
 
+from banks.iso20022.payments.batch_debits import possible_batches
 from banks.iso20022.payments.file_store import may_have_left_sql
 from banks.iso20022.payments.upload_store import waits_in_out_sql
 from infra.postgres.lookups import FENCE
@@ -73,33 +76,21 @@ IS_UNEXPLAINED: Final = f"""
 """
 _PENDING_FILES: Final = "SELECT message_id FROM connector.transfers WHERE state = 'pending'"
 _RECENT_FILES: Final = "SELECT message_id FROM connector.payment_files WHERE created_at >= :since"
-_IS_UNPAID: Final = "settled_line IS NULL AND (state <> 'rejected' OR is_cancelled)"
-_STATE: Final = """
-    CASE WHEN bool_or(state = 'pending') THEN 'pending'
-         WHEN bool_or(state = 'rejected') THEN 'cancelled' ELSE 'paid' END
-"""
-# The first four totals are those that `paid_by_batch` accepts. The last is a file that is paid again.
-_TOTALS: Final = (
-    "settled_line IS NULL AND state <> 'rejected'",
-    "settled_line IS NULL",
-    "settled_line IS NULL AND state <> 'rejected' AND (state <> 'pending' OR hold_reason IS NULL)",
-    _IS_UNPAID,
-    "true",
-)
-_FITS: Final = " UNION ALL ".join(
-    (
-        *(
-            f"""SELECT {rank} AS rank, sum(amount_minor) AS amount, count(*) AS payments, {_STATE} AS state,
-                       CAST('{{}}' AS text[]) AS single_payments
-                FROM its WHERE {condition}"""
-            for rank, condition in enumerate(_TOTALS)
-        ),
-        f"""SELECT {len(_TOTALS)}, amount_minor, (SELECT count(*) FROM its), {_STATE},
-                   array_agg(end_to_end_id ORDER BY end_to_end_id)
-            FROM its WHERE amount_minor = ANY(:amounts) AND (state <> 'rejected' OR is_cancelled)
-            GROUP BY amount_minor, state""",
-    )
-)
+
+
+@dataclass(frozen=True, slots=True)
+class _Group:
+    """The payments of a file that are in one state."""
+
+    amount_minor: int
+    payments: int
+    is_pending: bool
+    is_debited: bool
+    is_refused: bool
+    is_held: bool
+    is_cancelled: bool
+    # The id and amount of each that equals one of the debits.
+    equal_payments: list[tuple[str, int]]
 
 
 def find_fitting_files(
@@ -163,43 +154,79 @@ def _find_by_amount(
     files = f"{_PENDING_FILES} UNION {_RECENT_FILES}" if with_ended else _PENDING_FILES
     rows = connection.execute(
         text(f"""
-            SELECT DISTINCT ON (f.message_id, fit.amount) f.message_id, f.account, f.currency,
-                   f.execution_day, {waits_in_out_sql("f")} AS waits_in_out, fit.*
+            SELECT f.message_id, f.account, f.currency, f.execution_day,
+                   {waits_in_out_sql("f")} AS waits_in_out, (SELECT json_agg(its) FROM (
+                SELECT sum(amount_minor) AS amount_minor, count(*) AS payments,
+                       state = 'pending' AS is_pending, settled_line IS NOT NULL AS is_debited,
+                       state = 'rejected' AS is_refused,
+                       state = 'pending' AND hold_reason IS NOT NULL AS is_held, is_cancelled,
+                       coalesce(json_agg(json_build_array(end_to_end_id, amount_minor))
+                                FILTER (WHERE amount_minor = ANY(:amounts)), '[]') AS equal_payments
+                FROM connector.transfers WHERE message_id = f.message_id
+                GROUP BY is_pending, is_debited, is_refused, is_held, is_cancelled) AS its) AS groups
             FROM (SELECT DISTINCT message_id FROM ({files}) AS files) AS chosen
             CROSS JOIN LATERAL (
                 SELECT message_id, account, currency, execution_day, out_name, answered_at
                 FROM connector.payment_files AS f
                 WHERE message_id = chosen.message_id AND {may_have_left_sql("f")} {FENCE}) AS f
-            CROSS JOIN LATERAL (
-                WITH its AS MATERIALIZED (
-                    SELECT end_to_end_id, amount_minor, state, settled_line, hold_reason, is_cancelled
-                    FROM connector.transfers WHERE message_id = f.message_id)
-                {_FITS}) AS fit
-            WHERE fit.amount = ANY(:amounts)
-            ORDER BY f.message_id, fit.amount, fit.state <> 'pending', fit.rank, fit.state
+            ORDER BY f.execution_day DESC, f.message_id
         """),
         {
             "amounts": [debit.amount_minor for debit in debits],
             "since": min(debit.day for debit in debits) - _LOOKS_BACK,
         },
-    ).all()
-    rows = sorted(rows, key=lambda row: (row.state == "pending", row.execution_day), reverse=True)
+    )
+    fitting: defaultdict[tuple[str, str, int], list[FittingFile]] = defaultdict(list)
+    for row in rows:
+        groups = [_Group(**group) for group in row.groups or ()]
+        file = partial(FittingFile, row.message_id, row.execution_day, waits_in_out=row.waits_in_out)
+        best: dict[int, FittingFile] = {}
+        for fit in _pending_first([*_whole_fits(file, groups), *_single_fits(file, groups)]):
+            best.setdefault(fit.amount, fit)
+        for fit in best.values():
+            fitting[row.account, row.currency, fit.amount].append(fit)
     return {
-        debit.statement_line: [
-            FittingFile(
-                file=row.message_id,
-                execution_day=row.execution_day,
-                state=row.state,
-                amount=debit.amount_minor,
-                payments=row.payments,
-                single_payments=row.single_payments,
-                waits_in_out=row.waits_in_out,
-            )
-            for row in rows
-            if (row.account, row.currency, row.amount) == (debit.account, debit.currency, debit.amount_minor)
-        ]
+        debit.statement_line: _pending_first(fitting[debit.account, debit.currency, debit.amount_minor])
         for debit in debits
     }
+
+
+def _whole_fits(file: partial[FittingFile], groups: Sequence[_Group]) -> list[FittingFile]:
+    """Return a fit for each batch that the bank may debit, and one for a file that is paid again."""
+    return [
+        file(
+            state=_state_of(batch),
+            amount=sum(group.amount_minor for group in batch),
+            payments=sum(group.payments for group in batch),
+            single_payments=[],
+        )
+        for batch in [*possible_batches(groups), groups]
+        if batch
+    ]
+
+
+def _single_fits(file: partial[FittingFile], groups: Sequence[_Group]) -> list[FittingFile]:
+    """Return a fit for each state and amount of the payments that equal a debit and may have been paid."""
+    equal: defaultdict[tuple[str, int], list[str]] = defaultdict(list)
+    for group in groups:
+        if group.is_cancelled or not group.is_refused:
+            for end_to_end_id, amount_minor in group.equal_payments:
+                equal[_state_of([group]), amount_minor].append(end_to_end_id)
+    payments = sum(group.payments for group in groups)
+    return [
+        file(state=state, amount=amount_minor, payments=payments, single_payments=sorted(ids))
+        for (state, amount_minor), ids in sorted(equal.items())
+    ]
+
+
+def _state_of(groups: Sequence[_Group]) -> str:
+    if any(group.is_pending for group in groups):
+        return "pending"
+    return "cancelled" if any(group.is_refused for group in groups) else "paid"
+
+
+def _pending_first(fits: Sequence[FittingFile]) -> list[FittingFile]:
+    return sorted(fits, key=lambda fit: fit.state != "pending")
 
 
 def find_fitting_debit(

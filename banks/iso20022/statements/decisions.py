@@ -15,6 +15,7 @@ from banks.iso20022.formats.entries import Detail, Entry, Party
 from banks.iso20022.formats.own_ids import as_ours, file_ids_in, ids_in_field, searched_text, transfer_ids_in
 from banks.iso20022.formats.reason_codes import reason_code
 from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
+from banks.iso20022.payments.batch_debits import paid_by_batch
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements.batches import OpenBatch, Shown, not_shown, split, split_as_release_0_2
 from ledger.references import comparable
@@ -193,16 +194,6 @@ def debited_ids(entry: Entry, account: str, rules: Rules) -> set[str]:
         return set()
     fields = {*named_files(replace(entry, details=ours)), *(detail.end_to_end_id for detail in ours)}
     return {debited_id for field_ in fields for debited_id in ids_in_field(field_)}
-
-
-def paid_by_batch(of_file: Sequence[OurTransfer], amount_minor: int) -> Sequence[OurTransfer]:
-    """Return the payments of a file that one debit of this amount pays; none if the amount does not say."""
-    undebited = [transfer for transfer in of_file if not transfer.is_debited]
-    accepted = [transfer for transfer in undebited if not transfer.is_refused]
-    released = [transfer for transfer in accepted if not transfer.is_held]
-    with_cancelled = [transfer for transfer in undebited if transfer.is_cancelled or not transfer.is_refused]
-    candidates = (accepted, undebited, released, with_cancelled)
-    return next((transfers for transfers in candidates if _sum(transfers) == amount_minor), ())
 
 
 def explain_breakdown(
@@ -594,10 +585,6 @@ def _is_one_account(number: str, other: str) -> bool:
     """Whether two numbers identify the same account; an IBAN ends with the domestic account number."""
     short, long = sorted((comparable(number), comparable(other)), key=len)
     return short == long or (len(short) >= _SHORTEST_ACCOUNT and long[:2].isalpha() and long.endswith(short))
-
-
-def _sum(transfers: Sequence[OurTransfer]) -> int:
-    return sum(transfer.amount_minor for transfer in transfers)
 
 
 def _without_charges(line: Line, detail: Detail) -> tuple[Line, list[Line]]:

@@ -17,10 +17,11 @@ from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from banks.iso20022.payments import file_store
+from banks.iso20022.payments.batch_debits import paid_by_batch
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fitting_files
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store, reading_store
-from banks.iso20022.statements.decisions import OurTransfer, paid_by_batch
+from banks.iso20022.statements.decisions import OurTransfer
 from infra.postgres.deployment import Gate
 from ledger.names import is_same_person
 from workers.banking.files.commands import FileArgument
