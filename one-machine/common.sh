@@ -372,6 +372,10 @@ install_release() {
     rm -rf $build_dir
 }
 
+# commit_of RELEASE and revision_of RELEASE: print nothing for an unknown release.
+commit_of() { awk -v release="$1" '$1 == release { print $2 }' "$script_dir/releases.txt"; }
+revision_of() { awk -v release="$1" '$1 == release { print $3 }' "$script_dir/releases.txt"; }
+
 record_commit() { write_file $commit_file 644 <<< "$1"; }
 
 # Prints the environment of the scheduled jobs, or else that of a new installation. After a rollback, the

@@ -70,6 +70,7 @@ restore_files() {
         # The operator has chosen another commit, such as one that repairs a migration.
         rm -f "$progress_dir"/{units,broker,release}.done
     fi
+    # Before the take-over, because it fails without the backup's commit or a Python for it.
     step release "Installing the release that made the backup" install_backup_release
     step take-over "Taking over the storage" take_over_storage
     step kept "Restoring the connector's files" restore_bank_files
@@ -203,10 +204,10 @@ install_backup_release() {
     if [ -e "$commit_file" ]; then
         commit=$(cat "$commit_file")
     else
-        # The backup of 0.10 names only a release.
+        # The backup of a machine that was set up by hand names only a release.
         release=$(cat "$storage/release")
-        commit=$(sed -n "/^## ${release#holdfast }\$/,/^## /s/.*, commit \`\([0-9a-f]*\)\`.*/\1/p" "$source_dir/CHANGELOG.md")
-        [ -n "$commit" ] || fail "$source_dir/CHANGELOG.md names no commit for $release. Check out the newest release there."
+        commit=$(commit_of "${release#holdfast }")
+        [ -n "$commit" ] || fail "$script_dir/releases.txt names no commit for $release. Check out the newest release in $source_dir."
     fi
     commit=$(in_clone rev-parse --verify --quiet "$commit^{commit}") ||
         fail "$source_dir lacks the commit that made the backup. Fetch the whole history of the repository that the old machine used." \

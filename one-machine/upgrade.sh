@@ -11,6 +11,8 @@
 
 units_dir=/etc/systemd/system
 previous_dir=/opt/holdfast/previous
+# The only release whose processes may run beside this commit's.
+previous_release=0.12.0
 environment_mib=2048
 ready_seconds=300
 # The backup's units have time limits of their own, of up to 20 hours.
@@ -36,6 +38,7 @@ main() {
 
 upgrade_to() {
     local commit=$1 installed_version
+    refuse_old_database
     refuse_older_commit "$commit"
     refuse_unpublished_commit "$commit"
     refuse_unknown_schema "$commit"
@@ -104,6 +107,17 @@ require_running_installation() {
     systemctl --quiet is-active holdfast.target ||
         fail "Holdfast is stopped, and $verb needs it running. Run \`systemctl start holdfast.target\`;" \
             "if no money may move, first have an operator pause payouts and releases."
+}
+
+# This commit's `init` would refuse it only after the backup names this commit, which could not restore it either.
+refuse_old_database() {
+    local oldest_code previous_commit
+    oldest_code=$(sql holdfast -c "SELECT oldest_code FROM deployment")
+    [[ $oldest_code < $(revision_of $previous_release) ]] || return 0
+    previous_commit=$(commit_of $previous_release)
+    fail "this machine's database was never finalized by release $previous_release, so nothing was changed." \
+        "Run \`git -C $source_dir checkout $previous_commit\`, then upgrade and finalize; if that release already runs, only finalize." \
+        "Then return to this commit, and run upgrade again. See docs/operate/upgrade.md#one-machine-before-0120."
 }
 
 # A restore installs the recorded commit, which must know every migration that the database has had.

@@ -1,8 +1,9 @@
 """
 A machine that was set up by 0.10.1's page upgrades, rolls back and restores: `make test-one-machine`.
 
-The file's name keeps it out of other runs. The first upgrade is to another version number, and the second to
-another commit of that version. All machines here have Debian 12, as earlier releases required.
+The file's name keeps it out of other runs. The machine goes through 0.12.0. Its next upgrade is to another
+version number, and the last to another commit of that version. All machines here have Debian 12, as earlier
+releases required.
 """
 
 import re
@@ -15,6 +16,7 @@ import pytest
 
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
+    COMMIT_OF_0_12,
     SCRIPT,
     check_fetching,
     check_protocol_and_updates,
@@ -30,14 +32,14 @@ from tests.workflow_support.child_processes import wait_until
 pytestmark = pytest.mark.timeout(3600)
 
 PULL, UPGRADE, FINALIZE = read_commands("upgrade.md", "One machine")
+THROUGH_0_12 = read_commands("upgrade.md", "One machine before 0.12.0")
 ROLL_BACK = [
     *read_commands("roll-back.md", "One machine"),
     *read_commands("roll-back.md", "Check the rollback"),
 ]
-OLD_RELEASE = "holdfast 0.10.1\n"
+OLD_RELEASE = "holdfast 0.12.0\n"
 NEW_VERSION = "99.0.0"
 NEW_RELEASE = f"holdfast {NEW_VERSION}\n"
-OLD_ENVIRONMENT = "/opt/holdfast/venv"
 ORDER_OF_REPLACEMENT = (
     ("approvals",),
     ("payment", "bank-events", "escrow", "payout", "query", "exporter"),
@@ -66,35 +68,54 @@ class Release(NamedTuple):
         return f"/opt/holdfast/venv-{self.commit[:12]}"
 
 
-def test_backups_from_before_and_during_an_upgrade_from_0_10_restore(tmp_path):
+def test_refused_machine_of_0_10_still_restores(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
-    make_repository(repository)
+    old = Release(make_repository(repository))
+    storage.mkdir()
+    with empty_machine(tmp_path / "machine", repository, storage, debian=12) as shell:
+        key = go_live_as_0_10(shell)
+        begin_to_trade(World(shell, tmp_path, fee_bps=0))
+        publish_new_version(repository)
+        shell.type(PULL)
+        assert f"checkout {old.commit[:8]}" in shell.type(UPGRADE, exit_code=1)
+        shell.machine.run(
+            'test ! -e /etc/holdfast/commit; test "$(ls -d /opt/holdfast/venv*)" = /opt/holdfast/venv'
+        )
+        back_up_the_files(shell)
+        shell.machine.pull_the_plug()
+
+    check_restore(tmp_path, "storage", key, "holdfast 0.10.1\n")
+
+
+def test_machine_of_0_10_upgrades_through_0_12_and_a_backup_from_meanwhile_restores(tmp_path):
+    repository = tmp_path / "repository"
+    storage = tmp_path / "storage"
+    old = Release(make_repository(repository))
     storage.mkdir()
     with empty_machine(tmp_path / "machine", repository, storage, debian=12) as shell:
         world = World(shell, tmp_path, fee_bps=0)
         key = go_live_as_0_10(shell)
-        payment = begin_to_trade(world)
-        copy_storage(storage, tmp_path / "before")
-
         first = publish_new_version(repository)
         shell.type(PULL)
-        check_refusals(shell)
-        kill_at_the_migration(shell, key, first)
+        go_through_0_12(shell, old)
+        payment = begin_to_trade(world)
+
+        check_refusals(shell, old)
+        kill_at_the_migration(shell, key, old, first)
         copy_storage(storage, tmp_path / "during")
-        finish_the_upgrade(shell, key, first)
+        finish_the_upgrade(shell, key, old, first)
         world.debit(payment)
         world.buy("o-2", "s-2")
 
-        roll_back(shell)
+        roll_back(shell, old)
         add_alerts(shell)
         second = publish_new_rule(repository)
-        upgrade_again(shell, key, second)
-        finalize(shell, first)
+        upgrade_again(shell, key, old, second)
+        finalize(shell, old, first)
         finish_trading(world)
 
     check_refusal_on_debian_13(tmp_path, key)
-    check_restore(tmp_path, "before", key, OLD_RELEASE)
     assert check_restore(tmp_path, "during", key, NEW_RELEASE) == first.commit
     sys.stdout.write(f"\ncommands: {len(read_commands('upgrade.md', 'One machine'))} to upgrade\n")
 
@@ -174,12 +195,25 @@ def begin_to_trade(world):
     payment = world.wait_for_payment()
     world.shell.machine.run(_EDIT_FILES)
     world.shell.machine.run(_FILL_PAGES)
-    # The first command may only join a run of the timer.
-    world.shell.machine.run("systemctl start holdfast-backup-files; systemctl start holdfast-backup-files")
+    back_up_the_files(world.shell)
     return payment
 
 
-def check_refusals(shell):
+def back_up_the_files(shell):
+    # The first command may only join a run of the timer.
+    shell.machine.run("systemctl start holdfast-backup-files; systemctl start holdfast-backup-files")
+
+
+def go_through_0_12(shell, old):
+    shell.values[COMMIT_OF_0_12] = old.commit
+    shell.open_page(THROUGH_0_12)
+    shell.type_the_rest()
+    log_in_again(shell)
+    assert read_environments(shell) == {old.environment}
+    shell.machine.run("rm -r /opt/holdfast/venv")
+
+
+def check_refusals(shell, old):
     machine = shell.machine
     git = "git -C /opt/holdfast/source -c user.name=test -c user.email=test@example.com"
     machine.run(f"{git} commit --quiet --allow-empty --message=local")
@@ -194,10 +228,11 @@ def check_refusals(shell):
     machine.run("mv /etc/holdfast/backup.recipients /root")
     assert "holdfast-backup-files.service failed" in shell.type(UPGRADE, exit_code=1)
     machine.run("mv /root/backup.recipients /etc/holdfast")
-    machine.run('test ! -e /etc/holdfast/commit; test "$(ls -d /opt/holdfast/venv*)" = /opt/holdfast/venv')
+    assert machine.run("cat /etc/holdfast/commit") == f"{old.commit}\n"
+    assert machine.run("ls -d /opt/holdfast/venv*") == f"{old.environment}\n"
 
 
-def kill_at_the_migration(shell, key, release):
+def kill_at_the_migration(shell, key, old, release):
     backups = "ls -d /storage/database/backup/holdfast/2* | wc -l"
     backups_before = int(shell.machine.run(backups))
     shell.kill(UPGRADE, when=f"test -e {release.environment}/bin/pip")
@@ -205,16 +240,16 @@ def kill_at_the_migration(shell, key, release):
     shell.kill(UPGRADE, when="pgrep -f '/bin/holdfas[t] init'")
     assert read_archived_commit(shell, key) == release.commit
     assert shell.machine.run("cat /storage/release") == OLD_RELEASE
-    assert read_environments(shell) == {OLD_ENVIRONMENT}
+    assert read_environments(shell) == {old.environment}
     # As after an attempt with another commit. The next run must put this one back into the backup.
     shell.machine.run("git -C /opt/holdfast/source rev-parse HEAD~ > /etc/holdfast/commit")
 
 
-def finish_the_upgrade(shell, key, release):
+def finish_the_upgrade(shell, key, old, release):
     machine = shell.machine
     profile = machine.run("cat /var/lib/holdfast-bank/profile.toml")
     shell.kill(UPGRADE, when="grep -q 'Replacing the relays' /run/output")
-    assert read_environments(shell) == {OLD_ENVIRONMENT, release.environment}
+    assert read_environments(shell) == {old.environment, release.environment}
     assert "upgrade has not finished" in shell.type(FINALIZE, exit_code=1)
 
     assert "You can still roll back" in shell.type(UPGRADE)
@@ -236,14 +271,14 @@ def check_upgraded(shell, key, release):
     assert shell.machine.run("sudo -iu ada which holdfast") == f"{release.environment}/bin/holdfast\n"
 
 
-def roll_back(shell):
+def roll_back(shell, old):
     shell.open_page(ROLL_BACK)
     shell.type_through("systemctl restart")
     # The health ports of all processes.
     shell.machine.wait_for("for port in {9464..9476}; do curl -f 127.0.0.1:$port/readyz; done")
     log_in_again(shell)
     shell.type_the_rest()
-    assert read_environments(shell) == {OLD_ENVIRONMENT}
+    assert read_environments(shell) == {old.environment}
     assert "was rolled back" in shell.type(FINALIZE, exit_code=1)
 
 
@@ -254,19 +289,19 @@ def add_alerts(shell):
     shell.machine.wait_for("journalctl -u heartbeat | grep HoldfastTestAlert")
 
 
-def upgrade_again(shell, key, release):
+def upgrade_again(shell, key, old, release):
     shell.type(PULL)
     shell.type(UPGRADE)
     check_upgraded(shell, key, release)
     assert "AddedByTheUpgrade" in shell.machine.run("curl -f 127.0.0.1:9090/api/v1/rules")
-    shell.machine.run(f"grep {OLD_ENVIRONMENT}/bin /opt/holdfast/previous/systemd/holdfast-relay@.service")
+    shell.machine.run(f"grep {old.environment}/bin /opt/holdfast/previous/systemd/holdfast-relay@.service")
 
     shell.machine.run("git -C /opt/holdfast/source checkout --quiet HEAD~")
     assert "is older than the installed" in shell.type(UPGRADE, exit_code=1)
     shell.machine.run("git -C /opt/holdfast/source checkout --quiet previous")
 
 
-def finalize(shell, older):
+def finalize(shell, old, older):
     machine = shell.machine
     machine.run(
         f"systemd-run --unit=old-job -p Type=exec {older.environment}/bin/python -m http.server -b 127.0.0.1"
@@ -278,7 +313,7 @@ def finalize(shell, older):
     shell.kill(FINALIZE, when="grep -q 'Backing up' /run/output")
     assert "The upgrade is final" in shell.type(FINALIZE)
     assert "No such file" in shell.type(ROLL_BACK[0], exit_code=1)
-    machine.run(f"rm -r {OLD_ENVIRONMENT} {older.environment}; systemctl start holdfast-backup-files")
+    machine.run(f"rm -r {old.environment} {older.environment}; systemctl start holdfast-backup-files")
 
 
 def finish_trading(world):
@@ -291,7 +326,7 @@ def finish_trading(world):
 
 
 def check_refusal_on_debian_13(folder, key):
-    with empty_machine(folder / "wrong-system", folder / "repository", folder / "before") as shell:
+    with empty_machine(folder / "wrong-system", folder / "repository", folder / "during") as shell:
         list_files = "find /storage /etc/postgresql /var/lib/holdfast* -printf '%p %s %C@\\n' || true"
         shell.open_page(read_commands("restore.md", "Restore on an empty machine"))
         shell.type_up_to("holdfast-machine restore")

@@ -187,26 +187,37 @@ def _commit_with_short_days(folder):
     return _git(folder, "rev-parse", "--short=8", "HEAD")
 
 
-def make_repository(folder, previous_commit=_COMMIT_OF_0_10):
-    """Commit a release as the branch `previous`, and the working tree on top of it as `main`."""
-    folder.mkdir(parents=True, exist_ok=True)
-    _git(folder, "init", "--quiet", "--initial-branch=previous")
-    release = subprocess.check_output(["git", "archive", previous_commit], cwd=CHECKOUT)
+def _commit_release(folder, commit):
+    """Commit the files of a release; return the new commit."""
+    _git(folder, "rm", "--quiet", "--ignore-unmatch", "-r", ".")
+    release = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
     subprocess.run(["tar", "--extract"], input=release, cwd=folder, check=True)
-    previous = _commit_with_short_days(folder)
-    _git(folder, "switch", "--quiet", "--create", "main")
+    return _commit_with_short_days(folder)
+
+
+def make_repository(folder, previous_commit=_COMMIT_OF_0_10):
+    """
+    Commit releases 0.10.1 and 0.12.0, and the working tree on top of them as `main`.
+
+    The branch `previous` is at one of these releases. Return the commit that stands for 0.12.0.
+    """
+    folder.mkdir(parents=True, exist_ok=True)
+    _git(folder, "init", "--quiet", "--initial-branch=main")
+    commits = {commit: _commit_release(folder, commit) for commit in (_COMMIT_OF_0_10, COMMIT_OF_0_12)}
+    _git(folder, "branch", "previous", commits[previous_commit])
     _git(folder, "rm", "--quiet", "-r", ".")
     for name in _git(CHECKOUT, "ls-files", "--cached", "--others", "--exclude-standard").splitlines():
         if (CHECKOUT / name).is_file():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(CHECKOUT / name, folder / name)
-    # A restore finds a release's commit there.
-    changelog = folder / "CHANGELOG.md"
-    changelog.write_text(changelog.read_text().replace(previous_commit, previous))
+    releases = folder / "one-machine" / "releases.txt"
+    for released, committed in commits.items():
+        releases.write_text(releases.read_text().replace(released, committed))
     # Only check_one_machine_restores.py waits for the whole watch of the storage.
     watch = folder / "one-machine" / "storage-watch.sh"
     watch.write_text(watch.read_text().replace("watch_seconds=90", "watch_seconds=1"))
     _commit_with_short_days(folder)
+    return _git(folder, "rev-parse", commits[COMMIT_OF_0_12])
 
 
 class RootShell:

@@ -161,6 +161,20 @@ def test_resumed_restore_skips_waiting_for_writes_on_storage_it_already_owns(res
     assert TOOK_OVER in done.stdout
 
 
+def test_missing_python_stops_the_restore_before_the_take_over(restore):
+    write(restore.storage / "release", "holdfast 0.10.1")
+    done = restore.call(f"""
+        commit_file=$FOLDER/commit
+        for name in packages secrets files; do mark_done $name; done
+        in_clone() {{ echo "$4"; }}
+        python_for() {{ false; }}
+        take_over_storage() {{ echo "{TOOK_OVER}"; exit; }}
+        restore_files""")
+    assert done.returncode == 1
+    assert "no Python that is new enough for commit 949f66c3" in done.stderr
+    assert TOOK_OVER not in done.stdout
+
+
 def test_finished_restore_prints_how_to_declare_data_loss_later(restore):
     progress = "remember restored_to 2026-11-23T14:05:00Z; mark_done finished"
     printed = restore.call(f"{progress}; main").stdout

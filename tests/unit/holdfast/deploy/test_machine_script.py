@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from infra.postgres.revisions import PREVIOUS_RELEASE, PREVIOUS_REVISION
+
 pytestmark = pytest.mark.system
 
 CHECKOUT = Path(__file__).parents[4]
@@ -144,6 +146,30 @@ def test_restore_on_the_wrong_debian_release_names_the_right_one(functions, debi
 def test_restore_on_the_backups_debian_release_is_accepted(functions, debian, archive):
     functions.use_system("debian", debian)
     assert functions.check_backup(archive).returncode == 0
+
+
+def upgrade_from(functions, oldest_code):
+    """Upgrade until the first check that comes after the database's."""
+    stand_ins = f"sql() {{ echo {oldest_code}; }}; refuse_older_commit() {{ echo accepted; exit; }}"
+    return functions.call(f"{stand_ins}; upgrade_to new", verb="upgrade")
+
+
+@pytest.mark.parametrize("oldest_code", ["", "0148", "0153"])
+def test_upgrade_first_refuses_a_database_that_the_previous_release_has_not_finalized(functions, oldest_code):
+    done = upgrade_from(functions, oldest_code)
+    assert done.returncode == 1
+    assert done.stdout == ""
+    assert "checkout e79a9680" in done.stderr
+
+
+@pytest.mark.parametrize("oldest_code", [PREVIOUS_REVISION, "0200"])
+def test_upgrade_accepts_a_database_that_the_previous_release_has_finalized(functions, oldest_code):
+    assert upgrade_from(functions, oldest_code).stdout == "accepted\n"
+
+
+def test_script_and_engine_name_the_same_previous_release(functions):
+    done = functions.call("echo $previous_release $(revision_of $previous_release)", verb="upgrade")
+    assert done.stdout.split() == [PREVIOUS_RELEASE, PREVIOUS_REVISION]
 
 
 def test_broker_admin_password_is_passed_by_temporary_file_not_as_an_argument(functions):
