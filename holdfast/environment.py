@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Final
 from sqlalchemy import Connection, Engine
 
 from accounting.actions.policy import Resource
+from accounting.errors import CommandFailed
 from holdfast.failures import database_failures
 from infra.postgres.engine import create_database_engine
+from infra.postgres.revisions import too_old_problem
 from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings, variable_of
 
 if TYPE_CHECKING:
@@ -45,17 +47,28 @@ def hint_at_local_settings(error: SettingsError) -> str:
     return f" (run `. {_LOCAL_SETTINGS}` to use the installation that `make up` started)"
 
 
+def refuse_old_database(connection: Connection) -> None:
+    """Raise `CommandFailed` if the database still admits code from before the previous release."""
+    if problem := too_old_problem(connection):
+        raise CommandFailed(problem)
+
+
 class Environment:
     """One command's settings and connections; it opens only the resources that the command declared."""
 
-    def __init__(self, resources: Resource, settings: Settings | None = None) -> None:
+    def __init__(
+        self, resources: Resource, settings: Settings | None = None, *, opens_old_database: bool = False
+    ) -> None:
         """
         Read the settings that are needed, unless they are given.
+
+        `opens_old_database` is for the commands that finalize a database which is too old for all others.
 
         Raises:
             SettingsError: one of them is missing or wrong.
         """
         self._resources = resources
+        self._opens_old_database = opens_old_database
         unused = {
             name: value
             for resource, values in _UNUSED.items()
@@ -75,12 +88,15 @@ class Environment:
         Open the database.
 
         Raises:
-            CommandFailed: for any database error inside the block.
+            CommandFailed: the database is too old, or any database error occurs inside the block.
         """
         self._require_declared(Resource.DATABASE)
         with database_failures(self.settings):
             engine = create_database_engine(self.settings, application_name="holdfast-ops")
             try:
+                if not self._opens_old_database:
+                    with engine.connect() as connection:
+                        refuse_old_database(connection)
                 yield engine
             finally:
                 engine.dispose()

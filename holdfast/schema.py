@@ -22,6 +22,7 @@ from infra.postgres.connected import ProcessSession, describe_sessions, find_pro
 from infra.postgres.deployment import (
     are_logins_enforced,
     begin_production,
+    date_older_data,
     ensure_day_length,
     find_day_length,
     is_single_operator_mode,
@@ -76,7 +77,7 @@ def check_schema_choice(settings: Settings) -> str | None:
             or an existing installation suggests another schema.
     """
     schema = settings.database_schema
-    with Environment(Resource.DATABASE, settings).reading() as connection:
+    with Environment(Resource.DATABASE, settings, opens_old_database=True).reading() as connection:
         if problem := misplaced_schema(connection):
             raise CommandFailed(problem)
         installations = find_installations(connection)
@@ -104,14 +105,16 @@ def upgrade_database(
     """
     Bring the database of `settings` up to date, as its owner; it is safe to repeat.
 
-    A newer release's schema and privileges are left alone, so that a deployment can be rolled back.
+    A newer release's schema and privileges are left alone, so that a deployment can be rolled back. A
+    database from before the previous release changes only with `finalize`, because its processes may be
+    running, and cannot work with this schema and its privileges.
 
     Raises:
-        CommandFailed: the database is unavailable, excludes this code, has another day length, or cannot run
-            with one operator; another transaction is in the way; or finalizing lacks operators, would
-            exclude a connected process, or meets a newer schema.
+        CommandFailed: the database is unavailable, is too old, excludes this code, has another day length, or
+            cannot run with one operator; another transaction is in the way; or finalizing lacks operators,
+            would exclude a connected process, or meets a newer schema.
     """
-    environment = Environment(Resource.DATABASE | Resource.VAULT, settings)
+    environment = Environment(Resource.DATABASE | Resource.VAULT, settings, opens_old_database=finalize)
     with environment.reading() as connection:
         refuse_citus(connection)
         newer = check_newer_schema(connection)
@@ -203,7 +206,8 @@ def migration_failures(settings: Settings) -> Iterator[None]:
         if not isinstance(getattr(error.__cause__, "orig", None), LockNotAvailable):
             raise
         names = ""
-        with suppress(CommandFailed), Environment(Resource.DATABASE, settings).reading() as connection:
+        environment = Environment(Resource.DATABASE, settings, opens_old_database=True)
+        with suppress(CommandFailed), environment.reading() as connection:
             names = describe_long_transactions(connection)
         which = f": {names}" if names else ", such as a long report, a dump or another `migrate`"
         raise CommandFailed(
@@ -243,7 +247,7 @@ def _find_old_sessions(environment: Environment) -> list[ProcessSession]:
     head = head_revision()
     with environment.reading() as connection:
         if not current_revision(connection) or (
-            refuses_older_code(connection, head) and pending_contraction(connection) is None
+            pending_contraction(connection) is None and refuses_older_code(connection, head)
         ):
             return []
         return [
@@ -281,6 +285,10 @@ def _finalize(environment: Environment, *, alone: bool) -> None:
             " Register them with `holdfast operator add`, or pass --one-operator for a team of"
             " one"
         )
+    # First, because a contract migration may raise `oldest_code`.
+    with environment.changing() as connection:
+        date_older_data(connection)
+        record_set_up(connection)
     _migrate(settings, contract=True)
     with environment.changing() as connection:
         require_this_code(connection)

@@ -90,6 +90,8 @@ class Policy:
     area: Area = Area.MONEY
     uses: Resource = Resource.DATABASE
     second_call: SecondCall | None = None
+    opens_old_database: bool = False
+    """Whether it also runs on a database that is too old for other commands, because finalizing needs it."""
     remark: str = ""
     """The conditions of `Command.required_approval`, for docs/reference/commands.md."""
 

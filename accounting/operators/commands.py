@@ -36,7 +36,13 @@ class AddOperator(Command):
     The database owner registers the first two operators alone. After that, this needs two operators.
     """
 
-    policy = Policy("operator add", Approval.TWO, area=Area.SETTINGS, remark="; the first two by the owner")
+    policy = Policy(
+        "operator add",
+        Approval.TWO,
+        area=Area.SETTINGS,
+        opens_old_database=True,
+        remark="; the first two by the owner",
+    )
     example = "anna --login anna --role finance --why 'ticket 4711'"
     button = "grant the roles"
 

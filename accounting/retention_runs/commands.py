@@ -15,7 +15,6 @@ from accounting.retention.personal_data import blank_bank_texts, overwrite_payee
 from accounting.retention.personal_store import find_erasures
 from accounting.retention.store import may_archive
 from accounting.retention_runs.archiving import RetentionResult, apply_retention
-from infra.postgres.deployment import Gate
 
 _FILES_NAMED: Final = 5
 
@@ -48,7 +47,7 @@ class RunRetention(PagedCommand):
         folder = settings.archive_folder
         if folder is None:
             raise CommandFailed("HOLDFAST_ARCHIVE_FOLDER is not set: name a folder for the archive files")
-        now = _begin(session, erases=any(personal))
+        now = _begin(session)
         payees, texts, files = (None if kept is None else now - timedelta(days=kept) for kept in personal)
         done = apply_retention(
             session.engine,
@@ -67,14 +66,11 @@ class RunRetention(PagedCommand):
         return _finish(session, folder, done, erased if any(personal) else {})
 
 
-def _begin(session: CommandSession, *, erases: bool) -> datetime:
+def _begin(session: CommandSession) -> datetime:
     """Check that this login may run retention; return the time from which ages are counted."""
     with session.transaction() as context:
         if not may_archive(context.connection):
             raise CommandFailed("only the database owner may run retention: use the owner's login")
-        context.require_finalized(Gate.ARCHIVES, "leave archives out of the hash chain")
-        if erases:
-            context.require_finalized(Gate.SELLER_FEATURES, "take erased data for tampering")
         # Both clocks must agree that a row is old.
         return context.work.certain_now
 

@@ -115,9 +115,9 @@ def run(
 
 
 @contextmanager
-def connected() -> Iterator[Operator]:
+def connected(*, opens_old_database: bool = False) -> Iterator[Operator]:
     """Connect with the login of HOLDFAST_DATABASE_URL."""
-    environment = Environment(Resource.DATABASE)
+    environment = Environment(Resource.DATABASE, opens_old_database=opens_old_database)
     with environment.engine() as engine:
         yield Operator(engine, environment.settings)
 
@@ -130,7 +130,7 @@ def submitting(command: BaseCommand) -> Iterator[Operator]:
     """
     with ExitStack() as stack:
         try:
-            me = stack.enter_context(connected())
+            me = stack.enter_context(connected(opens_old_database=command.policy.opens_old_database))
             me.has_encryption_key = is_set("encryption_key")
             resources = me.resources(command)
         except CommandFailed, SettingsError:

@@ -22,6 +22,7 @@ from starlette.responses import Response
 from holdfast.console.config import with_login
 from holdfast.console.repeats import Repeats
 from infra.postgres.engine import create_database_engine
+from infra.postgres.revisions import too_old_problem
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
 from workers.query.operators.logins import SessionLogin, read_session_login
 
@@ -253,6 +254,8 @@ class Sessions:
     def _identify(self, engine: Engine, login: str) -> SessionLogin:
         try:
             with engine.connect() as connection:
+                if problem := too_old_problem(connection):
+                    raise LoginRefused(f"The console cannot work yet, because {problem}.")
                 found = read_session_login(connection)
         except DBAPIError as error:
             # A login that may not use a schema does not find its tables; everybody may use `public`.

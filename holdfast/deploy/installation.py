@@ -46,6 +46,7 @@ from holdfast.deploy.secret_plan import (
 from holdfast.deploy.trust import SERVICES_FILE, Service, find_services
 from holdfast.deploy.urls import Login, login_of, place_of, vhost_of, with_ca_file, with_database, with_login
 from holdfast.deploy.verifiers import check_password, make_verifier
+from holdfast.environment import refuse_old_database
 from holdfast.failures import database_failures
 from holdfast.launcher.catalogue import PROCESSES, Process
 from holdfast.schema import check_newer_schema, migration_failures, refuse_citus, upgrade_database
@@ -480,6 +481,7 @@ class Installation:
 
     def _find_newer_revision(self) -> str | None:
         with self._as_owner() as connection:
+            refuse_old_database(connection)
             return check_newer_schema(connection)
 
     def _inspect_schema(self) -> set[str]:

@@ -37,7 +37,13 @@ from holdfast.sandbox.day_length import remembered_day_length, settle_day_length
 from holdfast.sandbox.env_files import programs, without_generated, write_env_file
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.logins import OPERATOR, SECOND_OPERATOR, BrokerLogins, DatabaseLogins
-from holdfast.sandbox.operators import are_authenticated, has_key, register_operators
+from holdfast.sandbox.operators import (
+    are_authenticated,
+    has_key,
+    is_too_old,
+    prepare_for_operators,
+    register_operators,
+)
 from holdfast.sandbox.ports import LOOPBACK, choose_ports, remembered_ports
 from holdfast.sandbox.private_bank import BANK_ID, PrivateBank, random_key
 from holdfast.sandbox.process_states import (
@@ -458,14 +464,30 @@ class Installation:
     def _prepare_database(self) -> None:
         if self._services.postgres is not None:
             self._services.postgres.ensure_database(DATABASE)
-        self.run_command("migrate", as_owner=True)
-        if self._database_logins is not None:
-            self._database_logins.admit()
         owner_url = self.owner_environment()[DATABASE_VARIABLE]
+        if is_too_old(owner_url, self.schema):
+            self._finalize_old_database(owner_url)
+        self.run_command("migrate", as_owner=True)
+        self._admit_database_logins()
         if not are_authenticated(owner_url, self.schema):
             self._register_bank()
         # Once operators are authenticated, only the `approvals` process can do this.
         self._bank_is_known = has_key(owner_url, self.schema, BANK_ID, self._bank.public_key())
+        self._register_operators(owner_url)
+
+    def _finalize_old_database(self, owner_url: str) -> None:
+        """Upgrade from before the previous release. Finalizing needs operators, which release 0.1 has not."""
+        self._stop_supervisor()
+        prepare_for_operators(owner_url, self.schema)
+        self._admit_database_logins()
+        self._register_operators(owner_url)
+        self.run_command("migrate", "--finalize", as_owner=True)
+
+    def _admit_database_logins(self) -> None:
+        if self._database_logins is not None:
+            self._database_logins.admit()
+
+    def _register_operators(self, owner_url: str) -> None:
         second = self.second_database_url
         others = [(SECOND_OPERATOR, second)] if second else []
         register_operators(owner_url, [(OPERATOR, self.database_url), *others], self.schema)

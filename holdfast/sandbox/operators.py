@@ -15,6 +15,7 @@ from accounting.operators.store import (
     record_set_up,
 )
 from infra.postgres.deployment import are_logins_enforced
+from infra.postgres.revisions import too_old_problem
 from infra.postgres.roles import NotGranted, grant_roles
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
 from infra.settings import PUBLIC_SCHEMA, read_schema
@@ -29,6 +30,20 @@ def are_authenticated(database_url: str, schema: str) -> bool:
     """Whether this database already authenticates operators by their logins."""
     with _transaction(database_url, schema) as connection:
         return are_logins_enforced(connection)
+
+
+def is_too_old(database_url: str, schema: str) -> bool:
+    """Whether this database must be finalized before any process or command can use it."""
+    with _transaction(database_url, schema) as connection:
+        return too_old_problem(connection) is not None
+
+
+def prepare_for_operators(owner_url: str, schema: str) -> None:
+    """Give a database that is too old the operators' tables and group role; no process may be running."""
+    from infra.postgres.migrate import migrate  # noqa: PLC0415 - slow to import, and rarely needed
+
+    migrate(owner_url, schema=schema)
+    _grant(owner_url, schema)
 
 
 def has_key(database_url: str, schema: str, bank_id: str, public_key: str) -> bool:
@@ -65,6 +80,10 @@ def register_operators(
             end_operator(connection, maker, by="make up")
         enforce_logins(connection, production=False, alone=False, bound_minor=_LIMIT_MINOR)
         record_set_up(connection)
+    _grant(owner_url, schema)
+
+
+def _grant(owner_url: str, schema: str) -> None:
     with suppress(NotGranted), _transaction(owner_url, schema) as connection:
         grant_roles(connection)
 

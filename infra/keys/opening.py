@@ -16,7 +16,6 @@ from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.crypto.passkeys import StoredPasskey, decrypt_passkey
 from infra.crypto.witnesses import is_cursor_witnessed, is_witnessed
 from infra.keys.reencryption import ENCRYPTED, OWN_KEYS, EncryptedColumn
-from infra.postgres.deployment import Gate
 
 _ROWS_AT_ONCE: Final = 1_000
 _WRITTEN_AT: Final = {
@@ -65,9 +64,7 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
 
 def _verify_cursors(connection: Connection, vault: Vault) -> tuple[int, Sequence[str]]:
     """Check each bank feed's cursor against the MAC that the worker stored with it."""
-    rows = connection.execute(
-        text(f"SELECT feed, position, witness FROM bank_cursors WHERE {Gate.CURSOR_MACS.sql}")
-    ).all()
+    rows = connection.execute(text("SELECT feed, position, witness FROM bank_cursors")).all()
     return len(rows), [
         f"the cursor of the bank feed {row.feed} at {row.position} fails authentication"
         for row in rows

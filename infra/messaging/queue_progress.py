@@ -19,7 +19,6 @@ import structlog
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import SQLAlchemyError
 
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.leases import DEFAULT_REQUEUE_SECONDS, RETURN_SECONDS, ConsumerLease, lease_seconds
 from infra.rabbitmq.probes import ProbeReport
 
@@ -47,14 +46,11 @@ def find_processed_until(connection: Connection, queues: Collection[str]) -> dat
 
 def _leases_count(queue: str, since: str, until: str) -> str:
     """Return the SQL condition that the leases named every consumer of a queue between two times."""
-    return f"""(
-        -- Earlier releases consume without a lease.
-        {Gate.LEASES.sql}
-        -- A failover or a clock step loses all leases. They count again once those would have ended.
-        AND EXISTS (
-            SELECT FROM consumer_leases AS oldest
-            WHERE oldest.queue = {queue} AND oldest.expires_at >= {until}
-              AND oldest.acquired_at < {since} - make_interval(secs => :lease_seconds)))"""
+    # A failover or a clock step loses all leases. They count again once those would have ended.
+    return f"""EXISTS (
+        SELECT FROM consumer_leases AS oldest
+        WHERE oldest.queue = {queue} AND oldest.expires_at >= {until}
+          AND oldest.acquired_at < {since} - make_interval(secs => :lease_seconds))"""
 
 
 def advance_watermarks(connection: Connection, requeue_seconds: int = DEFAULT_REQUEUE_SECONDS) -> None:

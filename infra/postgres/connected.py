@@ -1,8 +1,9 @@
 """
 Which processes are connected to an installation, and the schema revision of their code.
 
-Since release 0.8, every session holds a shared advisory lock that names its installation and revision. Any
-login can read locks, and `application_name` cannot carry the revision, because older releases compare it.
+Every session holds a shared advisory lock that names its installation and revision; any login can read locks.
+A session without one is of a release before 0.8. Such a process does not stop by itself when it is excluded,
+so finalizing must not overlook it.
 """
 
 from collections import defaultdict
@@ -13,12 +14,10 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from infra.postgres.advisory_locks import REVISION_LOCKS
-from infra.postgres.deployment import Gate
 from infra.postgres.namespace import lock_number, plain_lock_number, schema_of
 from infra.postgres.revisions import find_installations, head_revision
 
 _PREFIX: Final = "holdfast-"
-_FIRST_WITH_LOCK: Final = Gate.RELEASE_0_8.value
 _PIDS_AT_MOST: Final = 3
 
 # `client_addr` is null for another login's session, unless this login may read all statistics.
@@ -57,8 +56,8 @@ class ProcessSession:
     """Whether it may be another installation's: it names none, and its login can read several."""
 
     def is_older_than(self, revision: str) -> bool:
-        """Whether its code certainly does not know this schema revision."""
-        return revision >= _FIRST_WITH_LOCK if self.revision is None else self.revision < revision
+        """Whether its code does not know this schema revision."""
+        return self.revision is None or self.revision < revision
 
 
 def revision_lock(schema: str) -> int:

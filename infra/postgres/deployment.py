@@ -2,10 +2,13 @@
 
 from datetime import datetime
 from enum import Enum, unique
+from typing import Final
 
 from sqlalchemy import Connection, text
 
 from infra.postgres.revisions import head_revision
+
+_FIRST_WITH_DIRECT_DISPUTES: Final = "0116"
 
 
 @unique
@@ -167,16 +170,29 @@ def are_logins_enforced(connection: Connection) -> bool:
     )
 
 
+def date_older_data(connection: Connection) -> None:
+    """
+    Record until when early releases wrote their data. Call it while `oldest_code` still admits them.
+
+    Rows from before `signed_since` may lack their signed messages and MACs. Card disputes and statement files
+    from before `disputes_direct_since` keep the rules of release 0.5.
+    """
+    connection.execute(
+        text("UPDATE deployment SET signed_since = clock_timestamp() WHERE signed_since IS NULL")
+    )
+    connection.execute(
+        text("""
+            UPDATE deployment SET disputes_direct_since = clock_timestamp()
+            WHERE coalesce(oldest_code, '') < :first
+        """),
+        {"first": _FIRST_WITH_DIRECT_DISPUTES},
+    )
+
+
 def require_this_code(connection: Connection) -> None:
     """Record this release as the oldest allowed on the database, so that no older process can start."""
     connection.execute(
-        text(f"""
-            UPDATE deployment
-            SET oldest_code = :head, signed_since = coalesce(signed_since, clock_timestamp()),
-                disputes_direct_since = CASE WHEN {Gate.RELEASE_0_6.sql} THEN disputes_direct_since
-                                             ELSE clock_timestamp() END
-            WHERE oldest_code IS DISTINCT FROM :head
-        """),
+        text("UPDATE deployment SET oldest_code = :head WHERE oldest_code IS DISTINCT FROM :head"),
         {"head": head_revision()},
     )
 

@@ -1,9 +1,8 @@
 """
-Least-privilege rights of each kind of process, applied once no process of an older release is left.
+The columns and kinds of rows to which each kind of process is limited.
 
-`infra.postgres.roles` grants whole tables, which the previous release needs. After `migrate --finalize`, and
-in a new database, a role reads and writes only the columns listed here, and the database rejects kinds of
-rows that belong to another process.
+`infra.postgres.roles` names a role's tables. Of those listed here, it reads and writes only the listed
+columns, and the database rejects kinds of rows that belong to another process.
 
 Each right names its columns, so a new column is closed to the role until it is added here. Never give UPDATE
 on a column that holds what a shop or the bank signed.
@@ -112,18 +111,13 @@ _FOR_OPERATORS: Final[Mapping[str, Mapping[str, Columns]]] = {
     },
 }  # fmt: skip
 
-# Columns by role, table and privilege letter. An empty tuple revokes the privilege; unlisted ones stay.
+# Columns by role, table and privilege letter. An unlisted privilege covers the whole table.
 NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     # May confirm an order with a credit in suspense, but can neither create nor reverse a credit.
     "payment": {
         **_OF_WORKERS,
         "payments": {"u": _PAYMENT_STATE},
-        "bank_credits": {"i": (), "u": ("payment_id", "matched_at", "surplus_minor")},
-        "bank_debits": {"r": (), "i": (), "u": ()},
-        "bank_accounts": {"r": ()},
-        "bank_statements": {"r": (), "i": (), "u": ()},
-        "recorded_messages": {"r": (), "i": (), "u": ()},
-        "refunds": {"u": ()},
+        "bank_credits": {"u": ("payment_id", "matched_at", "surplus_minor")},
     },
     "bank_events": {
         **_OF_WORKERS,

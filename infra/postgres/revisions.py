@@ -13,7 +13,7 @@ Every process checks at startup, so only file names are read: loading Alembic an
 
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, text
 
@@ -21,6 +21,10 @@ from infra.postgres.namespace import connector_schema, schema_of
 from infra.settings import PUBLIC_SCHEMA
 
 MIGRATIONS = Path(__file__).parent / "migrations"
+
+# The only release whose processes may run beside this code, and its schema revision.
+PREVIOUS_RELEASE: Final = "0.12.0"
+PREVIOUS_REVISION: Final = "0154"
 
 
 class Script(NamedTuple):
@@ -170,12 +174,32 @@ def schema_problem(connection: Connection) -> str | None:
         return renamed
     known = [script.revision for script in _scripts()]
     if current in known:
+        if problem := too_old_problem(connection):
+            return problem
         if known.index(current) >= known.index(needed_revision()):
             return None
         return f"the database is at {current}, this code needs {needed_revision()}: run `holdfast migrate`"
     if not current:
         return misplaced_schema(connection) or _missing_schema(connection)
     return exclusion_problem(connection)
+
+
+def too_old_problem(connection: Connection) -> str | None:
+    """Return an error message if the database still admits code from before the previous release."""
+    if connection.scalar(text("SELECT to_regclass('deployment') IS NULL")):
+        return None
+    # The first schemas have no such column. A database without the row is new.
+    is_too_old = connection.scalar(
+        text("SELECT coalesce(to_jsonb(d) ->> 'oldest_code', '') < :previous FROM deployment AS d"),
+        {"previous": PREVIOUS_REVISION},
+    )
+    if not is_too_old:
+        return None
+    return (
+        f"this database was never finalized by release {PREVIOUS_RELEASE} or a later one: let the work queues"
+        " drain, stop every process, and run `holdfast migrate --finalize` as its owner (see"
+        " docs/operate/upgrade.md)"
+    )
 
 
 def find_oldest_code(connection: Connection) -> str | None:

@@ -2,18 +2,16 @@
 
 from sqlalchemy import Connection, text
 
-from infra.postgres.deployment import Gate
 from infra.postgres.namespace import schema_of
 from infra.postgres.roles import GRANTS, LETTERS, by_column, rights_of, role_name
 
 
 def find_missing_rights(connection: Connection) -> list[str]:
     """Return the privileges that group roles lack, as `holdfast_escrow: INSERT on holds`."""
-    narrowed = Gate.LEAST_RIGHTS.is_open(connection)
     wanted = [
         (role_name(process, schema_of(connection)), table, LETTERS[letter], column)
         for process in GRANTS
-        for table, letters in rights_of(process, narrowed=narrowed).items()
+        for table, letters in rights_of(process).items()
         for letter, columns in letters.items()
         for column in (columns or by_column(table, letter) or ("",))
     ]
@@ -88,7 +86,7 @@ def find_surplus_rights(connection: Connection, process: str) -> list[str]:
     ).one()
     if superuser or owner:
         return ["it is a superuser" if superuser else "it owns the tables"]
-    role_rights = rights_of(process, narrowed=Gate.LEAST_RIGHTS.is_open(connection))
+    role_rights = rights_of(process)
     return list(
         connection.execute(
             text("""

@@ -3,7 +3,7 @@ Database privileges: one least-privilege group role for each kind of process.
 
 `holdfast migrate` grants them and docs/reference/database-roles.md lists them. Tests compare both with the
 database and try what each role must not do. No role, not even the owner, may change or delete postings or
-chain links. `infra.postgres.least_rights` narrows these privileges once no older release runs.
+chain links. `infra.postgres.least_rights` narrows some of these privileges to columns.
 """
 
 from collections.abc import Collection, Mapping
@@ -13,7 +13,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.connector_rights import CONNECTOR, DECIDED_ABOUT_FILES
 from infra.postgres.definers import LOOK_AT_TEMPORARY_TABLES_LAST, TAKE_FROM_EVERYBODY
-from infra.postgres.deployment import Gate, refuses_older_code
+from infra.postgres.deployment import refuses_older_code
 from infra.postgres.least_rights import NARROWED, Columns, guard_statements
 from infra.postgres.namespace import per_installation, schema_of, translate
 from infra.postgres.revisions import find_unknown_revision, head_revision
@@ -45,22 +45,19 @@ _AWAITED: Final = {
 _WAITING: Final = {**_AWAITED, "deferred_commands": "i"}
 _LEDGER: Final = {"postings": "ri", "available_balances": "riu"}
 _SETTLEMENTS: Final = {"providers": "r", "settlements": "r", "settlement_lines": "r"}
-_BANK_LINES: Final = {
+# What matches an order with a credit.
+_MATCHING: Final = {
     **_AWAITED,
     **_SETTLEMENTS,
     "postings": "ri",
     "payments": "ru",
-    "bank_credits": "riu",
-    "bank_debits": "riu",
-    "bank_statements": "riu",
+    "bank_credits": "ru",
     "collection_accounts": "r",
     "reference_prefixes": "r",
-    "bank_accounts": "r",
     "credit_owners": "r",
     "shop_tolerances": "r",
-    "recorded_messages": "riu",
     "holds": "r",
-    "refunds": "ru",
+    "refunds": "r",
 }
 # What answers to shops' queries are read from.
 _BOOKS: Final = {
@@ -194,7 +191,6 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "note_audit_failures",
     "note_evidence_written",
     "note_full_audit",
-    "note_proven",
     "note_progress",
 )
 _FUNCTIONS_OF_RELAY: Final = (
@@ -205,11 +201,17 @@ _FUNCTIONS_OF_RELAY: Final = (
 
 # Letters: r SELECT, i INSERT, u UPDATE (which locking a row needs too), d DELETE.
 GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
-    "payment": {**_ALL_WORKERS, **_EVENTS_IN, **_BANK_LINES, "payments": "riu"},
+    "payment": {**_ALL_WORKERS, **_EVENTS_IN, **_MATCHING, "payments": "riu"},
     "bank_events": {
         **_ALL_WORKERS,
         **_EVENTS_IN,
-        **_BANK_LINES,
+        **_MATCHING,
+        "bank_credits": "riu",
+        "bank_debits": "riu",
+        "bank_statements": "riu",
+        "bank_accounts": "r",
+        "recorded_messages": "riu",
+        "refunds": "ru",
         "settlements": "riu",
         "settlement_lines": "riu",
         "card_movements": "ri",
@@ -432,8 +434,6 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     "bank": {
         **dict.fromkeys(("alembic_version", "deployment", "entry_needs"), "r"),
         **dict.fromkeys(("transfer_verdicts", "open_data_losses", "unproven_losses"), "r"),
-        # The previous release reads this view instead of the verdicts.
-        "unverified_transfers": "r",
     },
     # Executes operators' proposals.
     "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},
@@ -568,19 +568,16 @@ def role_statements(schema: str) -> list[str]:
     ]
 
 
-def rights_of(process: str, *, narrowed: bool) -> dict[str, dict[str, Columns | None]]:
+def rights_of(process: str) -> dict[str, dict[str, Columns | None]]:
     """Return a role's columns by table and privilege letter; None means the whole table."""
-    of_process = NARROWED.get(process, {}) if narrowed else {}
+    of_process = NARROWED.get(process, {})
     rights: dict[str, dict[str, Columns | None]] = {
         table: {letter: of_process.get(table, {}).get(letter) for letter in letters}
         for table, letters in GRANTS[process].items()
     }
     for table, columns in COLUMNS.get(process, {}).items():
         rights[table] = {"r": columns}
-    return {
-        table: {letter: columns for letter, columns in letters.items() if columns != ()}
-        for table, letters in rights.items()
-    }
+    return rights
 
 
 def by_column(table: str, letter: str) -> Columns | None:
@@ -590,7 +587,7 @@ def by_column(table: str, letter: str) -> Columns | None:
 
 def find_new_writes(connection: Connection) -> set[tuple[str, str, str]]:
     """
-    Return the (process, table, letter) write rights that are not granted yet, while an older release may run.
+    Return the (process, table, letter) write rights that the previous release lacks, while it may run.
 
     In production its workers refuse to start with a write right on a whole table that they do not know.
     They ignore rights on columns, so new ones are granted by column until `migrate --finalize`.
@@ -614,13 +611,11 @@ def find_new_writes(connection: Connection) -> set[tuple[str, str, str]]:
     }
 
 
-def grant_statements(
-    schema: str, *, narrowed: bool, new_writes: Collection[tuple[str, str, str]] = ()
-) -> list[str]:
+def grant_statements(schema: str, *, new_writes: Collection[tuple[str, str, str]] = ()) -> list[str]:
     """
     Return SQL, run by the owner, that grants each group role its privileges and revokes all others.
 
-    `narrowed` is whether no process of an older release is left; for `new_writes` see `find_new_writes`.
+    For `new_writes` see `find_new_writes`.
     """
     names = {process: role_name(process, schema) for process in GRANTS}
     statements = [
@@ -631,13 +626,12 @@ def grant_statements(
     ]
     for process, role in names.items():
         by_rights: dict[str, list[str]] = {}
-        for table, letters in rights_of(process, narrowed=narrowed).items():
+        for table, letters in rights_of(process).items():
             for letter, columns in letters.items():
                 if columns is None and (process, table, letter) in new_writes:
                     letters[letter] = by_column(table, letter)
             rights = ", ".join(_granted(letter, columns) for letter, columns in letters.items())
-            if rights:
-                by_rights.setdefault(rights, []).append(table)
+            by_rights.setdefault(rights, []).append(table)
         statements += [
             f"GRANT {rights} ON {', '.join(sorted(some))} TO {role}" for rights, some in by_rights.items()
         ]
@@ -648,7 +642,7 @@ def grant_statements(
         f"GRANT EXECUTE ON FUNCTION {', '.join(_FUNCTIONS_OF_RELAY)} TO {names['relay']}",
         *(statement.format(**names) for statement in CONNECTOR),
         _until_proven(names["operator"]),
-        *(guard_statements(names) if narrowed else []),
+        *guard_statements(names),
     ]
     return [translate(statement, schema) for statement in statements]
 
@@ -705,7 +699,5 @@ def grant_roles(connection: Connection) -> None:
             )
         for statement in role_statements(schema):
             connection.execute(text(statement))
-    for statement in grant_statements(
-        schema, narrowed=Gate.LEAST_RIGHTS.is_open(connection), new_writes=find_new_writes(connection)
-    ):
+    for statement in grant_statements(schema, new_writes=find_new_writes(connection)):
         connection.execute(text(statement))

@@ -12,7 +12,7 @@ def _role(process: str) -> str:
 
 def roles_page() -> str:
     """Return docs/reference/database-roles.md: one row for each table, one column for each role."""
-    rights = {process: rights_of(process, narrowed=True) for process in GRANTS}
+    rights = {process: rights_of(process) for process in GRANTS}
     lines = [
         "<!-- Made by `make contract` from infra/postgres/roles.py and least_rights.py. Change those. -->",
         "",

@@ -1,9 +1,10 @@
 """
 Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
-The last three upgrades are also rolled back by docs/operate/roll-back.md, and repeated after more trade. The
-pages' commands run in a shell, where stand-ins record the calls of `systemctl`. A process then starts from
-the environment that its unit names.
+The previous release's upgrade is also rolled back by docs/operate/roll-back.md, and repeated after more
+trade. Older ones are stopped and finalized, with messages left in their queues. The pages' commands run in a
+shell, where stand-ins record the calls of `systemctl`. A process then starts from the environment that its
+unit names.
 
 Needs the git history, the package index, and a Python outside the folders that the units' sandbox hides. The
 file's name keeps it out of other runs. A protection day lasts seconds, so that the old release's timers end
@@ -35,7 +36,7 @@ from holdfast.deploy.verifiers import make_verifier
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file
 from infra.crypto.bearer_keys import generate_bearer_key
-from infra.postgres.revisions import head_revision
+from infra.postgres.revisions import PREVIOUS_RELEASE
 from schemas.inbound import INBOUND
 from tests.integration.holdfast.deploy.install_page import PROFILE, commands_under
 from tests.integration.holdfast.deploy.plain_servers import PlainServers
@@ -48,15 +49,9 @@ from tests.workflow_support.provider_reports import generic
 # The commit and the lock file of each.
 OLD_RELEASES = {
     "0.4.0": ("aa16b67c", "requirements-production.lock"),
-    "0.5.1": ("fd30212f", "requirements/production.lock"),
-    "0.7.1": ("6b71be56", "requirements/production.lock"),
-    "0.8.0": ("d92b4c76", "requirements/production.lock"),
-    "0.9.0": ("0c71d3bd", "requirements/production.lock"),
-    "0.10.1": ("0d7696c6", "requirements/production.lock"),
     "0.11.0": ("f8f753bd", "requirements/production.lock"),
     "0.12.0": ("e79a9680", "requirements/production.lock"),
 }
-ROLLED_BACK = {"0.10.1", "0.11.0", "0.12.0"}
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
 WEB = ("api", "sellers", "console", "webhooks", "exporter")
@@ -193,12 +188,12 @@ class Site:
     def runs_only(self, release):
         return {self.releases[name] for name in WORKERS} == {release}
 
-    def init(self, options=""):
+    def init(self, options="", exit_code=0):
         administrators = {
             "HOLDFAST_DATABASE_URL": self.servers.database_url(),
             "HOLDFAST_BROKER_MANAGEMENT_URL": self.servers.management_url,
         }
-        return self.holdfast(f"init --out ./etc --development {options}", administrators)
+        return self.holdfast(f"init --out ./etc --development {options}", administrators, exit_code)
 
     def as_owner(self, command, exit_code=0):
         management = f"{self.servers.management_url}?cacertfile={self.servers.ca.file}"
@@ -491,34 +486,45 @@ def roll_back(site):
     site.check_logins()
 
 
-def finalize(site, *, excludes_old):
-    """Finalize. Only a release that has added a migration can tell the old one's processes from its own."""
-    if excludes_old:
-        refusal = site.as_owner("migrate --finalize", exit_code=1).partition("cannot finalize")[2]
-        assert re.findall(r"([\w-]+) \((?:before|revision) ", refusal) == ["bank-events"], refusal
+def finalize(site):
+    refusal = site.as_owner("migrate --finalize", exit_code=1).partition("cannot finalize")[2]
+    assert re.findall(r"([\w-]+) \(revision ", refusal) == ["bank-events"], refusal
     site.stop("forgotten")
     site.follow("4. Finalize", "5. Check")
-    if excludes_old:
-        site.release = site.old
-        refused = site.spawn([PROCESSES["query"].module], site.variables("query"))
-        assert refused.wait(60) == 2
-        assert "run the newer release" in refused.log.read_text()
-        site.release = site.new
+    assert_cannot_start(site, site.old, "run the newer release")
 
 
-def upgrade(site, shop, *, rolls_back):
-    excludes_old = site.sql("SELECT version_num FROM alembic_version") != [(head_revision(),)]
+def assert_cannot_start(site, release, remedy):
+    site.release = release
+    refused = site.spawn([PROCESSES["query"].module], site.variables("query"))
+    assert refused.wait(60) == 2
+    assert remedy in refused.log.read_text()
+    site.release = site.new
+
+
+def upgrade_and_roll_back(site, shop):
     migrate(site, shop)
-    if rolls_back:
-        replace_workers(site)
-        trade(site, shop, between=lambda: roll_back(site))
-        site.follow("Check the rollback")
-        site.follow("1. Migrate", "2. Check the broker users")
+    replace_workers(site)
+    trade(site, shop, between=lambda: roll_back(site))
+    site.follow("Check the rollback")
+    site.follow("1. Migrate", "2. Check the broker users")
     site.workers["forgotten"] = site.workers.pop("bank-events")
     replace_workers(site)
-    if not rolls_back:
-        trade(site, shop, between=lambda: None)
-    finalize(site, excludes_old=excludes_old)
+    finalize(site)
+
+
+def stop_and_upgrade(site, shop):
+    assert_cannot_start(site, site.new, "stop every process")
+    assert "stop every process" in site.init(exit_code=1)
+    site.stop(*site.workers)
+    site.follow("From a release before 0.12.0")
+    sell(shop, 6, 70)
+    sell(shop, 7, 10)
+    site.follow("1. Migrate", "2. Check the broker users")
+    assert site.refused_types() == []
+    site.check_logins()
+    replace_workers(site)
+    trade(site, shop, between=lambda: None)
 
 
 def finish(site, shop, proposals):
@@ -563,7 +569,10 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site, ver
         leave_messages_and_files(site, shop)
         api_key = add_api_key(site)
         assert site.order_state(api_key, "o-1") == "released"
-        upgrade(site, shop, rolls_back=version in ROLLED_BACK)
+        if version == PREVIOUS_RELEASE:
+            upgrade_and_roll_back(site, shop)
+        else:
+            stop_and_upgrade(site, shop)
         finish(site, shop, proposals)
         assert site.order_state(api_key, "o-7") == "released"
 

@@ -12,7 +12,6 @@ from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
 from holdfast.schema import check_schema_choice, grant_privileges, upgrade_database
 from holdfast.upgrade_warnings import find_upgrade_warnings
-from infra.postgres.deployment import Gate
 from infra.postgres.revisions import head_revision
 from infra.postgres.roles import (
     NewerSchema,
@@ -138,12 +137,11 @@ def grant_database_roles(
                 refuse_newer_schema(connection)
             except NewerSchema as error:
                 raise CommandFailed(str(error)) from error
-            narrowed = Gate.LEAST_RIGHTS.is_open(connection)
             new_writes = find_new_writes(connection)
         schema = environment.settings.database_schema
         if schema != PUBLIC_SCHEMA:
             print_line(f'SET search_path = "{schema}";')
-        grants = grant_statements(schema, narrowed=narrowed, new_writes=new_writes)
+        grants = grant_statements(schema, new_writes=new_writes)
         for statement in (*role_statements(schema), *grants):
             print_line(f"{statement.strip()};")
         return

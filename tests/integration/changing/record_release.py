@@ -1,12 +1,14 @@
 """
-Record a release's SQL statements and reports before the next release changes them.
+Record a release's SQL statements, rows and reports before the next release changes them.
 
     DATABASE_URL=postgresql://… .local/venv/bin/python tests/integration/changing/record_release.py FOLDER
 
 in a checkout of the release, on an empty database and without HOLDFAST_DATABASE_SCHEMA. It migrates that
-database itself. The folder is then committed, and `test_old_code_on_the_new_schema.py` replays it on every
-schema that follows. `test_filed_reports.py` requires the same reports of every later release. They are
-recorded in a temporary database beside that one, so the login must be a superuser.
+database itself. Commit the folder, and delete the transcript of the release before it.
+
+`test_old_code_on_the_new_schema.py` replays the transcript on the next release's schema. In every later
+release, `test_old_databases.py` opens the rows, and `test_filed_reports.py` requires the same reports. Those
+are recorded in a temporary database beside that one, so the login must be a superuser.
 """
 
 # ruff: noqa: E402 - the folders of the tests are named before anything is imported from them
@@ -34,7 +36,9 @@ from infra.postgres.revisions import current_revision
 from infra.rabbitmq.messages import Delivery
 from schemas.inbound import INBOUND, InvalidData
 from schemas.outgoing import OUTGOING
+from tests.integration.changing import filed_reports
 from tests.integration.changing.record_filed_reports import record_daily_checks, record_filed_reports
+from tests.integration.changing.releases import TRANSCRIPT, WORKLOAD_DATABASE
 from tests.integration.changing.transcripts import Transcript, save, written_down
 from tests.unit.schemas.schema_examples import an_event, parse_and_validate, valid_data
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
@@ -269,7 +273,8 @@ def main(folder: Path) -> None:
         with engine.connect() as connection:
             revision = current_revision(connection)
     folder.mkdir(exist_ok=True)
-    save(transcript, folder / "transcript.jsonl")
+    save(transcript, folder / TRANSCRIPT)
+    filed_reports.save(folder / WORKLOAD_DATABASE, filed_reports.dump_database(url))
     (folder / "messages.json").write_text(json.dumps(_messages(revision), indent=1) + "\n")
     record_filed_reports(url, folder)
     record_daily_checks(url, folder)

@@ -9,13 +9,13 @@ from infra.messaging.commands import decode_command
 from schemas.envelope import SINGLE_CONTENT_TYPE, parse_message
 from schemas.inbound import InvalidData, validate_data
 from schemas.outgoing import OUTGOING
-from tests.integration.changing.releases import RELEASES
+from tests.integration.changing.releases import RELEASES, messages_of
 from workers.messages import COMMANDS
 
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)
 def messages(request: pytest.FixtureRequest) -> dict[str, Any]:
-    return dict(json.loads((request.param / "messages.json").read_text()))
+    return messages_of(request.param)
 
 
 def test_events_recorded_from_earlier_versions_still_pass_validation(messages: dict[str, Any]) -> None:

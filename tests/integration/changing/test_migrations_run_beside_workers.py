@@ -242,7 +242,11 @@ def test_older_code_accepts_an_expanded_schema_and_refuses_a_contracted_one(
 
     with engine.begin() as connection:
         connection.execute(
-            text("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, 86400)")
+            text(
+                "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code)"
+                " VALUES (1, 86400, :oldest)"
+            ),
+            {"oldest": revisions.PREVIOUS_REVISION},
         )
         assert schema_problem(connection) is None
     with engine.connect() as connection:
@@ -288,7 +292,6 @@ def test_migrate_defers_a_contraction_and_runs_the_expand_migrations_after_it(
         migrate(blank)
         with engine.connect() as connection:
             assert current_revision(connection) == "9001"
-            assert schema_problem(connection) is None
             assert revisions.pending_contraction(connection) == "0058"
             assert _has_index(connection, "payments_bank_reference_key")
             assert connection.scalar(text("SELECT oldest_code FROM deployment")) == oldest_code

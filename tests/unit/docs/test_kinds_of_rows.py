@@ -123,7 +123,7 @@ def test_workers_role_may_update_every_column_that_its_code_updates() -> None:
     }
     refused = set()
     for process, table, column in written:
-        allowed = rights_of(process, narrowed=True).get(table, {}).get("u", ())
+        allowed = rights_of(process).get(table, {}).get("u", ())
         if allowed is not None and column not in allowed:
             refused.add((process, table, column))
     assert len(written) > 50

@@ -117,12 +117,6 @@ def test_leases_count_after_consumer_replacement_only_if_old_and_new_overlapped(
     assert count_lease_holders(connection, 140) == holders
 
 
-def test_leases_are_ignored_while_an_older_version_may_still_be_consuming(connection):
-    alive = lease(connection)
-    connection.execute(text("UPDATE deployment SET oldest_code = '0058'"))
-    assert report(connection, observed(connection, 10, consumers=2), consumer=alive) == NEVER
-
-
 def test_deleting_expired_lease_does_not_advance_watermark_to_an_older_probe(connection):
     alive = lease(connection, acquired_seconds_ago=9000)
     lease(connection, acquired_seconds_ago=9000, expired_seconds_ago=4000)

@@ -13,8 +13,7 @@ import pytest
 from psycopg import errors, sql
 from sqlalchemy import create_engine
 
-from infra.postgres.deployment import Gate
-from infra.postgres.revisions import head_revision
+from infra.postgres.revisions import PREVIOUS_REVISION, head_revision
 from infra.postgres.rights_check import find_missing_rights
 from infra.postgres.roles import GRANTS, NotTheOwner, RolesMissing, grant_roles, role_name
 from infra.postgres.tables import metadata
@@ -360,26 +359,6 @@ def test_hold_terms_are_immutable_even_for_a_superuser(granted_url: str) -> None
             connection.execute(f"UPDATE holds SET {term} = {term}".encode())
 
 
-def test_previous_release_keeps_its_rights_until_the_upgrade_is_finalized(
-    databases: Any, migrated_template: str
-) -> None:
-    name = databases.create(template=migrated_template)
-    url = databases.url(name)
-    with psycopg.connect(url, autocommit=True) as connection:
-        connection.execute("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, 1)")
-        for oldest_code, refusal in (
-            ("0015", errors.NotNullViolation),
-            (Gate.LEAST_RIGHTS.value, errors.InsufficientPrivilege),
-        ):
-            connection.execute("UPDATE deployment SET oldest_code = %s", [oldest_code])
-            _grant(url)
-            connection.execute(f"SET ROLE {role_name('payment')}".encode())
-            with pytest.raises(refusal):
-                connection.execute("INSERT INTO bank_credits DEFAULT VALUES")
-            connection.execute("RESET ROLE")
-    databases.drop(name)
-
-
 def test_staff_cannot_read_password_requests_even_before_logins_are_enforced(databases, migrated_template):
     name = databases.create(template=migrated_template)
     with psycopg.connect(databases.url(name), autocommit=True) as connection:
@@ -415,7 +394,11 @@ def test_new_write_privileges_are_granted_per_column_until_the_upgrade_is_finali
         connection.exec_driver_sql(
             "INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, 1)"
         )
-    for oldest_code, on_whole_table in (("0058", False), ("0058", False), (head_revision(), True)):
+    for oldest_code, on_whole_table in (
+        (PREVIOUS_REVISION, False),
+        (PREVIOUS_REVISION, False),
+        (head_revision(), True),
+    ):
         with engine.begin() as connection:
             connection.exec_driver_sql("UPDATE deployment SET oldest_code = %s", (oldest_code,))
             grant_roles(connection)

@@ -13,14 +13,14 @@ from holdfast.doctor.diagnosis import Level
 from holdfast.launcher.catalogue import PROCESSES
 from infra.postgres import connected
 from infra.postgres.engine import create_database_engine
-from infra.postgres.revisions import find_oldest_code, head_revision
+from infra.postgres.revisions import PREVIOUS_REVISION, find_oldest_code, head_revision
 from infra.postgres.roles import role_name
 from infra.settings import load_settings
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.pgbouncer import pgbouncer
 
-BEFORE = "0125"
+BEFORE = PREVIOUS_REVISION
 
 
 @pytest.fixture

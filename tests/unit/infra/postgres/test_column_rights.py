@@ -66,7 +66,7 @@ def test_updates_of_tables_with_signed_rows_are_granted_per_column_unless_exempt
     whole = {
         process: {
             table
-            for table, letters in rights_of(process, narrowed=True).items()
+            for table, letters in rights_of(process).items()
             if table in signed and letters.get("u", ()) is None
         }
         for process in GRANTS
