@@ -46,10 +46,7 @@ def roles_page() -> str:
         "",
         ABOUT_CONNECTOR,
         "",
-        (
-            "These rights apply to some columns only. Until `holdfast migrate --finalize`, while processes"
-            " of the previous release may still run, each role has them for the whole table."
-        ),
+        "These rights apply to some columns only:",
         "",
         *(
             f"- `{_role(process)}`: `{table}` {letter} ({', '.join(f'`{column}`' for column in columns)})"

@@ -1,4 +1,4 @@
-"""A running process exits 2 once a newer release has excluded it, and for no other problem of the schema."""
+"""A running process exits 2 if it is too old or too new for the database, and for no other schema problem."""
 
 import threading
 
@@ -60,6 +60,19 @@ def test_schema_check_stops_a_process_only_once_a_newer_version_is_finalized(
             assert process.stopping.wait(30)
         finally:
             process.drain()
+
+
+def test_schema_check_stops_a_process_on_a_database_that_is_too_old(change, database_url, monkeypatch):
+    monkeypatch.setattr(runner, "_EXCLUSION_SECONDS", 0.01)
+    process = runner.Runner("test")
+    change("UPDATE deployment SET oldest_code = '0148'")
+    with database_engine(database_url) as engine:
+        process.stop_if_excluded(engine)
+        try:
+            assert process.stopping.wait(30)
+        finally:
+            process.drain()
+    assert "migrate --finalize" in process.exclusion
 
 
 @pytest.mark.release

@@ -90,7 +90,7 @@ def onboard(command: CreateShop, *, operator: str | None, second_operator: str |
     new_files = [file for file in files if not file.exists()]
     _write(files)
     secret_file = None if secret is None else InputFile("(secret)", secret)
-    # These concern only the file, and an `approvals` process of release 0.7 would refuse them.
+    # These concern only the file, so the proposal leaves them out.
     only_for_file = dict.fromkeys(("out", "page_url", *(("api_url",) if broker_url else ())))
     command = command.model_copy(update={"webhook_secret_file": secret_file, **only_for_file})
     exit_code = run(command, operator=operator, second_operator=second_operator, json=json)

@@ -123,6 +123,11 @@ def test_init_gives_the_upgrades_warnings_until_it_is_finalized(init_request, ha
     assert warning not in "\n".join(Installation(init_request).find_warnings())
 
 
+def test_init_refuses_a_database_that_is_too_old_before_it_plans_a_step(init_request, harness):
+    with unfinalized(harness.engine, "0148"), pytest.raises(CommandFailed, match="stop every process"):
+        Installation(init_request)
+
+
 def test_init_accepts_a_newer_schema_only_while_it_is_compatible(init_request, rolled_back, owner):
     [step] = [
         step for step in Installation(init_request).plan(pytest.fail) if "the schema" in step.description

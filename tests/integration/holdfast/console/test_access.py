@@ -17,6 +17,7 @@ from holdfast.console.app import ROUTES
 from holdfast.console.protection import HEADERS
 from tests.integration.holdfast.console.certificates import a_certificate
 from tests.integration.holdfast.console.office import Browser, Clock, text_of, value_of
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.schemas import group_roles, schema_variable
 
 EVERY_ROUTE = [(min(route.methods), route.path.format(name="pause")) for route in ROUTES]
@@ -134,6 +135,12 @@ def test_all_wrong_credentials_get_the_same_error(office, stranger, monkeypatch)
 def test_only_operators_log_in(office, stranger, name, roles, options, message):  # noqa: PLR0917
     who = office.a_login(name, roles=roles, options=options)
     assert message in refusal(stranger, who.login, who.password)[1]
+
+
+def test_nobody_logs_in_to_a_database_that_is_too_old(office, stranger):
+    who = office.a_login("early", roles=["admin"])
+    with unfinalized(office.harness.engine, "0148"):
+        assert "holdfast migrate --finalize" in refusal(stranger, who.login, who.password)[1]
 
 
 def test_database_owner_is_refused_in_production(office, stranger):

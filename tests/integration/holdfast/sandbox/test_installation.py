@@ -20,6 +20,8 @@ from holdfast.launcher.process_records import find_running
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation
 from holdfast.sandbox.process_states import process_states
+from infra.postgres.migrate import migrate
+from infra.postgres.revisions import head_revision
 from tests.integration.command_support.broker_access import channel
 from tests.workflow_support.system import CHECKOUT, START_SECONDS
 
@@ -117,6 +119,24 @@ def test_different_day_length_is_refused_before_any_queue_is_declared(
         other.up()
     with channel(broker_url) as open_channel, pytest.raises(pika.exceptions.ChannelClosedByBroker):
         open_channel.exchange_declare("holdfast.delay.210000000", passive=True)
+
+
+def test_up_finalizes_a_database_of_the_first_release(running, tmp_path, databases, make_vhost):
+    name = databases.create()
+    url = databases.url(name)
+    migrate(url, to="0013")
+    with psycopg.connect(url) as connection:
+        connection.execute("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, 2)")
+    servers = {"HOLDFAST_DATABASE_URL": url, "HOLDFAST_BROKER_URL": make_vhost()}
+    old = Installation(tmp_path, caller=running.caller | servers)
+    try:
+        old.up()
+        assert "sim" in old.run_command("bank", "key", "list", "sim")
+    finally:
+        old.down()
+    with psycopg.connect(url) as connection:
+        assert connection.execute("SELECT oldest_code FROM deployment").fetchone() == (head_revision(),)
+    databases.drop(name)
 
 
 def test_stock_procfile_runs_under_honcho_without_a_bank_profile(running: Running, tmp_path: Path) -> None:

@@ -84,9 +84,11 @@ def test_finalize_is_refused_and_lists_each_older_connected_process(upgrading, d
         assert f"bank-events (revision {BEFORE}," in refused.err
         assert "payout" not in refused.err
         assert oldest_code(engine) == BEFORE
+        escrow.close()
+        wait_until(lambda: len(sessions_in(engine)) == 2)
         mixed = versions()
     assert mixed.level is Level.WARNING
-    assert all(part in mixed.detail for part in ("escrow (before", "bank-events (revision", "): payout"))
+    assert all(part in mixed.detail for part in ("bank-events (revision", "): payout"))
 
 
 def test_finalize_ignores_current_processes_cli_sessions_and_other_databases(upgrading, database_url, engine):
