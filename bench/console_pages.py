@@ -47,7 +47,8 @@ CREATE TEMPORARY TABLE seed AS
            CAST(lpad(to_hex(n), 12, '0') || repeat('1', 20) AS uuid) AS payment_id,
            CAST(lpad(to_hex(n), 12, '0') || repeat('2', 20) AS uuid) AS credit_id,
            CAST(lpad(to_hex(n), 12, '0') || repeat('3', 20) AS uuid) AS hold_id,
-           CAST(lpad(to_hex(n), 12, '0') || repeat('4', 20) AS uuid) AS payout_id
+           CAST(lpad(to_hex(n), 12, '0') || repeat('4', 20) AS uuid) AS payout_id,
+           CAST(lpad(to_hex(n), 12, '0') || repeat('5', 20) AS uuid) AS debit_id
     FROM generate_series(1, {orders}) AS n,
          LATERAL (SELECT now() - ({orders} - n) * interval '720 hours' / {orders} AS at) AS arrival;
 CREATE TEMPORARY TABLE paid_out AS SELECT * FROM seed WHERE is_released AND n % 19 = 1;
@@ -77,6 +78,11 @@ INSERT INTO withdrawals (payout_id, shop_id, withdrawal_id, event_id, content_ha
     SELECT payout_id, shop, 'w-' || n, '', '', seller, amount, 'EUR', 'd', 'accepted', at, at FROM paid_out;
 INSERT INTO transfers (payout_id, end_to_end_id, state, created_at, settled_at, touched_at)
     SELECT payout_id, 'T' || n, 'settled', at, at, at FROM paid_out;
+INSERT INTO bank_debits (debit_id, bank_id, statement_line, content_hash, bank_reference, amount_minor,
+                         currency, reason, booked_at, received_at, end_to_end_id, kind, booked_as)
+    SELECT debit_id, 'bank', 'D-' || n, '', '', amount, 'EUR', '', at + interval '120 hours',
+           at + interval '120 hours', 'T' || n, 'transfer', 'transfer'
+    FROM paid_out;
 INSERT INTO postings
     SELECT {posting_id}, kind, cause_id, shop, seller, 'EUR', debit, credit, amount, at FROM (
         SELECT 'payment_received' AS kind, payment_id AS cause_id, shop, '' AS seller, amount, at FROM seed
@@ -89,6 +95,9 @@ INSERT INTO postings
         UNION ALL
         SELECT kind, payout_id, shop, seller, amount, at + interval '120 hours'
         FROM paid_out, unnest(ARRAY['payout_reserved', 'payout_settled']) AS kind
+        UNION ALL
+        SELECT kind, debit_id, '_house', '', amount, at + interval '120 hours'
+        FROM paid_out, unnest(ARRAY['credit_taken_back', 'debit_explained']) AS kind
     ) AS moves JOIN (VALUES {accounts}) AS accounts(kind, debit, credit) USING (kind) ORDER BY at;
 INSERT INTO operator_actions (operator, action, subject, reason, details)
     SELECT 'ada', 'seller_unlocked', shop || '/' || seller, '', '{{}}' FROM seed WHERE n % 100 = 1;
@@ -138,6 +147,7 @@ def _pages(orders: int) -> dict[str, str]:
         "match form": "/actions/match?bank=bank&entry=L-7",
         "bank": "/bank",
         "bank day": f"/bank/day?day={month_ago}",
+        "the month": f"/reports/month?month={datetime.now(UTC):%Y-%m}",
         "quarantine": "/quarantine",
         "quarantined message": f"/quarantine/message?id={_RECORD}",
         "activity": "/activity",

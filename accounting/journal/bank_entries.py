@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Row, text
 from accounting.derived_ids import posting_of
 from accounting.journal.booked_postings import BookedPosting
 from accounting.journal.causes import CauseReader
+from accounting.reconciliation.bank_day_store import REFUND_PART
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
@@ -69,6 +70,21 @@ _CONFIRMATIONS: Final = f"""
     ) AS found
     WHERE booked_at < :before ORDER BY booked_at DESC
 """
+
+
+def debited_causes_sql(before: str) -> str:
+    """SQL for the `cause_id` of each payout and refund part whose debit had confirmed it `before` a time."""
+    return f"""
+        SELECT cause_id FROM (
+            SELECT payout_id AS cause_id, end_to_end_id AS id FROM transfers
+            UNION ALL
+            SELECT {REFUND_PART}, tried.end_to_end_id
+            FROM refund_parts AS part JOIN refunds AS tried USING (refund_key)
+        ) AS sent
+        JOIN bank_debits ON {_CONFIRMS}
+        CROSS JOIN LATERAL {posting_of(PostingKind.DEBIT_EXPLAINED, "debit_id")} AS p
+        WHERE received_at < {before} AND p.booked_at < {before}
+    """
 
 
 def _as_entry(row: Row[Any], *, matched_at: datetime) -> BankEntry:

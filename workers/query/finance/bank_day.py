@@ -14,7 +14,7 @@ from sqlalchemy import Connection, text
 
 from accounting.day_close.checks import find_ordered_statements
 from accounting.journal.account_statements import final_from
-from accounting.journal.bank_entries import ENTRIES, BankEntry, find_bank_entries
+from accounting.journal.bank_entries import ENTRIES, BankEntry, debited_causes_sql, find_bank_entries
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.reconciliation.store import OperatingAccount, find_operating_accounts
 from banks.iso20022.calendar_store import find_calendar
@@ -28,18 +28,23 @@ from workers.query.listing.exports import LATEST, read_batches
 _MATCHED_WITHIN: Final = timedelta(hours=1)
 _DAY: Final = timedelta(days=1)
 
-# A transfer of any age may still lack its entry. The listed kinds, by far the most, never precede theirs.
+# Every entry that arrived before `first_later` is of this day or an earlier one. What was booked before then
+# therefore counts by this day, unless it precedes its entry: a transfer of any age may still lack its debit.
+# The listed kinds, by far the most, never precede theirs.
 _CANDIDATES: Final = f"""
     WITH arrivals AS MATERIALIZED (
-        SELECT min(received_at) FILTER (WHERE day > :day) AS first_after,
-               max(received_at) FILTER (WHERE day <= :day) AS last_within
+        SELECT least(:end, min(received_at) FILTER (WHERE day > :day)) AS first_later,
+               greatest(:end, max(received_at) FILTER (WHERE day <= :day) + :matched_within) AS last_match
         FROM {ENTRIES}
-    )
+    ), debited AS MATERIALIZED ({debited_causes_sql("(SELECT first_later FROM arrivals)")})
     SELECT {POSTING_COLUMNS} FROM postings
     WHERE 'bank_cash' IN (debit, credit) AND (CAST(:shop AS text) IS NULL OR shop_id = :shop)
-      AND booked_at <= (SELECT greatest(:end, last_within + :matched_within) FROM arrivals)
-      AND (booked_at >= (SELECT least(:end, first_after) FROM arrivals) OR kind NOT IN (
+      AND booked_at <= (SELECT last_match FROM arrivals)
+      AND (booked_at >= (SELECT first_later FROM arrivals) OR kind NOT IN (
           'payment_funded', 'credit_suspended', 'credit_claimed', 'credit_taken_back', 'debit_explained'))
+      AND NOT EXISTS (
+          SELECT FROM debited
+          WHERE debited.cause_id = postings.cause_id AND credit = 'bank_cash' AND booked_at < :end)
 """
 # An entry from an intraday report may yet appear in the next day's statement.
 _UNSETTLED: Final = f"""

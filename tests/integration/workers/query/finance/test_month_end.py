@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from accounting.journal.bank_entries import debited_causes_sql
 from tests.integration.command_support.client_accounts import an_account, broker_url, reconciled
 from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
@@ -169,6 +170,12 @@ def test_payouts_and_refunds_count_in_the_period_of_their_bank_debit(cli, make_h
     assert month.trial_balance(FIRST) == ("final", {"bank_cash": 30, "available": -30})
     named = {row["bank_entry"] for row in month.rows("journal") if row["kind"].endswith("_settled")}
     assert named == {f"sim/{entry}" for entry in entries}
+
+    # Later periods need not look up these transfers' entries again.
+    settled = {row["cause_id"] for row in month.rows("journal") if row["kind"].endswith("_settled")}
+    debited = {str(row.cause_id) for row in shop.harness.execute(debited_causes_sql("'infinity'"))}
+    assert len(settled) == 4
+    assert settled <= debited
 
 
 def test_period_stays_provisional_until_a_bank_statement_dates_its_intraday_entry(cli, harness, at):
