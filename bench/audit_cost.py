@@ -1,5 +1,5 @@
 """
-The cost per order of `audit --full` and of retention, on orders that were really traded.
+The cost per order of `audit` and of retention, on orders that were really traded.
 
 The workers are stopped first, so that the rows and the CPU time are the command's alone. As a script, this
 module is one run of retention with every row old enough, which the settings do not allow.
@@ -22,7 +22,7 @@ from measuring import MeasurementFailed, Stopwatch
 from sqlalchemy import Engine, text
 from storage import expire_outbox
 
-from accounting.audit.signed_checkpoints import find_signing_key
+from accounting.audit.own_signatures import find_signing_key
 from accounting.journal.chain import find_unsigned_head, write_signed_head
 from accounting.retention.horizon_store import Kind
 from accounting.retention_runs.archiving import apply_retention
@@ -81,7 +81,7 @@ def _measure_size(orders: int) -> list[Cost]:
         with owner.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.execute(text("VACUUM ANALYZE"))
         costs = [
-            _measure(holdfast, "`audit --full`", "-m", "holdfast", "audit", "--full"),
+            _measure(holdfast, "`audit`", "-m", "holdfast", "audit"),
             _measure(holdfast, "`retention run`, archiving", __file__, folder),
             _measure(holdfast, "`retention run`, deleting", __file__, folder),
         ]

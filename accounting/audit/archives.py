@@ -13,7 +13,6 @@ from typing import Final
 
 from sqlalchemy import Connection
 
-from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.invariants.check import Check
 from accounting.audit.run import CheckResult, finding_of
 from accounting.retention.archive import BadArchive, read_lines
@@ -42,18 +41,18 @@ class ArchiveFolder:
     names: frozenset[str]
 
 
-def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[CheckResult]:
-    """Verify the records since a checkpoint; without one, all records and the periods that they cover."""
+def check_archives(connection: Connection) -> Iterator[CheckResult]:
+    """Verify the archives' records and the periods that they cover."""
     keys = find_all_public_signing_keys(connection)
     count = 0
     broken = []
-    for archive in read_archives(connection, written_from=mark.records_below if mark else 0):
+    for archive in read_archives(connection):
         count += 1
         if not verifies(archive.signed_content, archive.signature, archive.kid, keys):
             broken.append(f"archive {archive.name} is not signed by key {archive.kid}")
     if count:
         yield finding_of(_SIGNED, count, broken)
-    until = None if mark else find_archived_before(connection, Kind.MESSAGES)
+    until = find_archived_before(connection, Kind.MESSAGES)
     if until is None:
         return
     count = 0

@@ -78,34 +78,22 @@ class Proof:
     """
     The result of verifying the inbox.
 
-    `by_secret` counts messages signed with a shared secret, `unread_rows` the older rows that were skipped,
-    and `resumed` the messages that an interrupted run verified and that are unchanged since.
+    `by_secret` counts messages signed with a shared secret, and `resumed` those that an interrupted run
+    verified and that are unchanged since.
     """
 
     messages: int
     by_secret: int
-    unread_rows: int
     broken: tuple[str, ...]
     resumed: int = 0
 
 
-def prove_inbox(
-    connection: Connection,
-    *,
-    newest: int | None,
-    since: datetime | None = None,
-    first: UUID | None = None,
-    below: UUID | None = None,
-) -> Proof:
-    """
-    Verify the newest messages in the caller's snapshot, those since a time, or all if both are None.
-
-    `first` and `below`, if given, delimit a portion.
-    """
+def prove_inbox(connection: Connection, *, first: UUID | None = None, below: UUID | None = None) -> Proof:
+    """Verify the messages in the caller's snapshot; `first` and `below`, if given, delimit a portion."""
     keys = find_known_keys(connection)
     messages = by_secret = 0
     broken: list[str] = []
-    while newest is None or messages < newest:
+    while True:
         rows = connection.execute(
             text(f"""
                 SELECT proof_id, received_at, messages FROM signed_messages
@@ -115,7 +103,7 @@ def prove_inbox(
             {"below": below, "first": first or UUID(int=0), "limit": _ROWS_AT_ONCE},
         ).all()
         if not rows:
-            return Proof(messages, by_secret, 0, tuple(broken))
+            return Proof(messages, by_secret, tuple(broken))
         below = rows[-1].proof_id
         for row in rows:
             try:
@@ -126,12 +114,6 @@ def prove_inbox(
             messages += len(kept)
             by_secret += sum(_is_by_secret(kept_message, keys) for kept_message in kept)
             broken += find_faults(connection, row, kept, keys)
-        if since is not None and rows[-1].received_at < since:
-            break
-    unread = connection.execute(
-        text("SELECT count(*) FROM signed_messages WHERE proof_id < :below"), {"below": below}
-    ).scalar_one()
-    return Proof(messages, by_secret, int(unread), tuple(broken))
 
 
 # A digest per portion over every input of the verification: the messages, their events and all keys.
@@ -188,7 +170,7 @@ def prove_inbox_in_portions(
             resumed += portion_messages
         else:
             below = following.first if following else None
-            proof = prove_inbox(connection, newest=None, first=portion.first, below=below)
+            proof = prove_inbox(connection, first=portion.first, below=below)
             portion_messages = proof.messages
             portion_by_secret = proof.by_secret
             broken += proof.broken
@@ -197,7 +179,7 @@ def prove_inbox_in_portions(
                 keep(proven)
         messages += portion_messages
         by_secret += portion_by_secret
-    return Proof(messages=messages, by_secret=by_secret, unread_rows=0, broken=tuple(broken), resumed=resumed)
+    return Proof(messages=messages, by_secret=by_secret, broken=tuple(broken), resumed=resumed)
 
 
 def find_known_keys(connection: Connection) -> dict[str, KnownKey]:

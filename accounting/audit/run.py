@@ -2,11 +2,10 @@
 The audit: check every invariant against the rows, in one snapshot.
 
 The invariants and their SQL are in `accounting.audit.invariants`. They can run at any time, also under load;
-only time-dependent checks have a grace period. A checkpoint records earlier results: see
-`accounting.audit.incremental`.
+only time-dependent checks have a grace period.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
@@ -14,9 +13,6 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.changed_rows import ENTRIES_BY_SUBTOTALS
-from accounting.audit.checkpoints import Checkpoint
-from accounting.audit.incremental import BALANCES, SEALED, check_incrementally
 from accounting.audit.invariants import (
     at_rest,
     effects,
@@ -71,16 +67,36 @@ CHECKS: Final[tuple[Check, ...]] = tuple(
     )
 )
 
+SEALED: Final = "sealed_subtotals_equal_postings"
+# The checks that can read balances from the subtotals, once `SEALED` has verified those.
+_BALANCES: Final = frozenset(
+    {
+        "ledger_sums_to_zero",
+        "available_balances_equal_postings",
+        "receivables_equal_postings",
+        "no_balance_is_negative",
+        "held_equals_open_holds",
+        "suspense_is_explained",
+        "clearing_is_explained",
+    }
+)
+# A balance is its subtotal plus the postings since the last rollup.
+_ENTRIES_BY_SUBTOTALS: Final = """
+    SELECT shop_id, seller_id, currency, kind, account, greatest(-net, 0) AS debit_minor,
+           greatest(net, 0) AS credit_minor
+    FROM (SELECT shop_id, seller_id, currency, kind, account, sum(net_minor) AS net
+          FROM balance_lines GROUP BY shop_id, seller_id, currency, kind, account) AS lines
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """The result of one check, with examples of violations; `of_new` means only changed rows were checked."""
+    """The result of one check, with examples of violations."""
 
     check: Check
     checked: int
     violations: int
     examples: tuple[str, ...]
-    of_new: bool = False
 
     @property
     def ok(self) -> bool:
@@ -115,7 +131,6 @@ def must_be_current(connection: Connection) -> None:
 def run_audit(
     connection: Connection,
     *,
-    mark: Checkpoint | None = None,
     spread: Spread | None = None,
     on_check: Callable[[str], None] = _no_progress,
 ) -> list[CheckResult]:
@@ -125,8 +140,7 @@ def run_audit(
     The statement time-out is disabled for this transaction.
 
     Args:
-        connection: With a mark, its transaction must be allowed to create temporary tables.
-        mark: An earlier audit's checkpoint, to skip verified rows; must match this database.
+        connection: Of the snapshot.
         spread: Connections that see the same snapshot, to share the work.
         on_check: Called with the name of each check before it runs.
 
@@ -135,21 +149,14 @@ def run_audit(
     """
     must_be_current(connection)
     lift_time_outs(connection)
-    in_order: Mapping[str, int] = (
-        {} if mark is None else check_incrementally(connection, CHECKS, mark, on_check)
-    )
-    to_run = [check for check in CHECKS if check.name not in in_order]
-    of_balances = [check for check in to_run if check.name in BALANCES | {SEALED}]
+    of_balances = [check for check in CHECKS if check.name in _BALANCES | {SEALED}]
     tasks = [partial(_check_balances, checks=of_balances, on_check=on_check)]
     tasks += [
-        partial(_run_checks, check=check, on_check=on_check) for check in to_run if check not in of_balances
+        partial(_run_checks, check=check, on_check=on_check) for check in CHECKS if check not in of_balances
     ]
     results = spread.map(tasks) if spread else [task(connection) for task in tasks]
     found = {finding.check.name: finding for findings in results for finding in findings}
-    return [
-        found.get(check.name) or CheckResult(check, in_order[check.name], 0, (), of_new=True)
-        for check in CHECKS
-    ]
+    return [found[check.name] for check in CHECKS]
 
 
 def _run_checks(
@@ -167,7 +174,7 @@ def _check_balances(
     are_proven = True
     for check in sorted(checks, key=lambda check: check.name != SEALED):
         on_check(check.name)
-        finding = _run(connection, check, entries=ENTRIES_BY_SUBTOTALS if are_proven else "")
+        finding = _run(connection, check, entries=_ENTRIES_BY_SUBTOTALS if are_proven else "")
         if are_proven and not finding.ok:
             finding = _run(connection, check)
         if check.name == SEALED:

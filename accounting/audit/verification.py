@@ -9,11 +9,11 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.audit.archives import check_archives
-from accounting.audit.checkpoints import Checkpoint
-from accounting.audit.inbox_signatures import Proof, prove_inbox, prove_inbox_in_portions
+from accounting.audit.inbox_signatures import Proof, prove_inbox_in_portions
 from accounting.audit.invariants.check import Check
+from accounting.audit.own_signatures import HeadsProof, prove_heads
+from accounting.audit.progress import find_progress, find_progress_key, progress_keeper
 from accounting.audit.run import CheckResult, finding_of, must_be_current, run_audit
-from accounting.audit.signed_checkpoints import HeadsProof, find_progress, progress_keeper, prove_heads
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
 from infra.postgres.spread import spread_over
@@ -44,41 +44,37 @@ class AuditFindings:
 def verify(
     connection: Connection,
     vault: Vault | None,
-    mark: Checkpoint | None,
     *,
     connections: int,
     begin: Callable[[], AbstractContextManager[Connection]],
     on_check: Callable[[str], None] = lambda _name: None,
 ) -> AuditFindings:
     """
-    Check everything, or only what is new since a checkpoint, in the caller's REPEATABLE READ snapshot.
+    Check everything in the caller's REPEATABLE READ snapshot.
 
-    A full audit shares the work among `connections`, and saves its progress in transactions of `begin`.
+    The audit shares the work among `connections`, and saves its progress in transactions of `begin`.
 
     Raises:
         SchemaNotCurrent: as `must_be_current`.
     """
     must_be_current(connection)
-    since = mark.since.moment if mark else None
-    # This connection reads the new rows, because it holds their temporary copies.
-    with spread_over(connection, 1 if mark else connections) as spread:
+    key = find_progress_key(connection, vault)
+    with spread_over(connection, connections) as spread:
         # By far the longest check, and the only one that this process computes itself.
         proving = spread.submit(
-            partial(prove_inbox, newest=None, since=since)
-            if since
-            else partial(
+            partial(
                 prove_inbox_in_portions,
-                known=find_progress(connection, vault),
-                keep=progress_keeper(connection, vault, begin),
+                known=find_progress(connection, key),
+                keep=progress_keeper(key, begin),
             )
         )
-        findings = run_audit(connection, mark=mark, spread=spread, on_check=on_check)
+        findings = run_audit(connection, spread=spread, on_check=on_check)
         proof = proving.result()
-        heads = prove_heads(connection, mark)
+        heads = prove_heads(connection)
         if vault is not None:
-            opened = prove_encrypted(connection, vault, since=since)
+            opened = prove_encrypted(connection, vault)
             findings.append(finding_of(_ENCRYPTED_OPENS, opened.tried, opened.broken))
     findings.append(finding_of(_INBOX_WAS_SIGNED, proof.messages, proof.broken))
     findings.append(finding_of(_HEADS_WERE_SIGNED, heads.heads, heads.broken))
-    findings += check_archives(connection, mark)
+    findings += check_archives(connection)
     return AuditFindings(findings, proof, heads)

@@ -232,27 +232,26 @@ _ARCHIVES: Final = """
 """
 
 
-def _read_archives(connection: Connection, chosen: str, values: Mapping[str, object]) -> Iterator[Archive]:
+def _read_archives(connection: Connection, chosen: str) -> Iterator[Archive]:
     # A row of an unknown kind has no effect on any check.
     known = f"kind IN {tuple(kind.value for kind in Kind)}"
-    with closing(_stream(connection, _ARCHIVES.format(f"{known} AND {chosen}"), values)) as rows:
+    with closing(_stream(connection, _ARCHIVES.format(f"{known} AND {chosen}"), {})) as rows:
         yield from (Archive(**dict[str, Any](row, kind=Kind(row["kind"]))) for row in rows)
 
 
-def read_archives(connection: Connection, *, written_from: int = 0) -> Iterator[Archive]:
-    """Stream the archives, oldest period first; with a transaction id, only those written since."""
-    is_new = "coalesce(xact >= CAST(CAST(:xact AS text) AS xid8), true)"
-    return _read_archives(connection, is_new, {"xact": written_from})
+def read_archives(connection: Connection) -> Iterator[Archive]:
+    """Stream the archives, oldest period first."""
+    return _read_archives(connection, "true")
 
 
 def find_pending(connection: Connection) -> list[Archive]:
     """Return the archives whose rows are not deleted yet, oldest period first."""
-    return list(_read_archives(connection, "removed_at IS NULL", {}))
+    return list(_read_archives(connection, "removed_at IS NULL"))
 
 
 def read_removed(connection: Connection) -> Iterator[Archive]:
     """Stream the archives whose rows are deleted, so that their files are the only copies."""
-    return _read_archives(connection, "removed_at IS NOT NULL", {})
+    return _read_archives(connection, "removed_at IS NOT NULL")
 
 
 def find_chained(connection: Connection, archives: Sequence[Archive], *, head_link_id: int) -> set[UUID]:

@@ -18,9 +18,9 @@ from typing import Final
 
 from sqlalchemy import Connection, Engine
 
-from accounting.audit.checkpoints import record_full_audit, write_progress
+from accounting.audit.own_signatures import NoSigningKey, find_signing_key
 from accounting.audit.run import SchemaNotCurrent
-from accounting.audit.signed_checkpoints import NoMark, find_signing_key
+from accounting.audit.store import record_audit
 from accounting.audit.verification import verify
 from accounting.errors import CommandFailed
 from accounting.retention import store
@@ -88,7 +88,7 @@ def apply_retention(
             raise CommandFailed("another `holdfast retention run` is active; nothing is changed")
         try:
             key = find_signing_key(snapshot, vault)
-        except NoMark as error:
+        except NoSigningKey as error:
             raise CommandFailed(f"cannot sign archives: {error}") from None
         run = _Run(
             engine=engine,
@@ -109,19 +109,21 @@ def apply_retention(
 
 
 def _audit(engine: Engine, snapshot: Connection, vault: Vault, connections: int) -> int:
-    """Run a full audit in the snapshot; return the link of the newest signed head that it verified."""
+    """Run the audit in the snapshot; return the link of the newest signed head that it verified."""
     try:
-        verified = verify(snapshot, vault, None, connections=connections, begin=engine.begin)
+        verified = verify(snapshot, vault, connections=connections, begin=engine.begin)
     except SchemaNotCurrent as error:
         raise CommandFailed(f"{error}: run `holdfast migrate`") from None
-    failed = [finding.check.title for finding in verified.findings if not finding.ok]
+    failed = [finding.check for finding in verified.findings if not finding.ok]
     with engine.begin() as connection:
-        write_progress(connection, None)
-        record_full_audit(connection, messages=verified.proof.messages, ok=not failed)
+        record_audit(
+            connection, messages=verified.proof.messages, failed_checks=[check.name for check in failed]
+        )
     if failed:
+        titles = "; ".join(check.title for check in failed)
         raise CommandFailed(
-            f"the audit fails, so nothing is archived or deleted. Does not hold: {'; '.join(failed)}. Run"
-            " `holdfast audit --full`"
+            f"the audit fails, so nothing is archived or deleted. Does not hold: {titles}. Run"
+            " `holdfast audit`"
         )
     if verified.heads.newest is None:
         raise CommandFailed("no head of the hash chain is signed yet: is the relay running?")

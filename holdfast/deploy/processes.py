@@ -58,7 +58,7 @@ JOBS: Final = (
     DailyJob(
         name="audit",
         purpose="checks the whole ledger",
-        arguments=("audit", "--full"),
+        arguments=("audit",),
         login=AUDIT,
         hours="4",
         minute=30,

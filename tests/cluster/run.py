@@ -189,7 +189,7 @@ class _Run:
             f"{name} has stalled with {count} expired messages" for name, count in self._find_stalls().items()
         ]
         # `topology verify` counts each queue's replicas.
-        for command in (["audit", "--full"], ["topology", "verify"], ["doctor"]):
+        for command in (["audit"], ["topology", "verify"], ["doctor"]):
             try:
                 _holdfast(self._ben, *command)
             except AssertionError as error:

@@ -57,7 +57,7 @@ def test_a_failed_audit_and_a_waiting_proposal_reach_their_receivers(office, tmp
         office.harness.execute("UPDATE proposals SET proposed_at = proposed_at - interval '5 hours'")
         office.harness.execute("UPDATE available_balances SET available_minor = available_minor + 1")
         monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.sam.url)
-        assert main(["audit", "--full"]) == 1
+        assert main(["audit"]) == 1
         wait_until(lambda: received >= {_HEARTBEAT, *_EXPECTED}, what="the alerts", log=lambda: str(received))
 
 

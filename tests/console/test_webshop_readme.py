@@ -102,4 +102,4 @@ def test_readme_steps_complete_a_payout_a_refund_and_disputes(tmp_path, open_tab
         for refund_id in ("o-3:r-1", "o-3:c-1"):
             wait_for("holdfast refund list --shop webshop --state settled", refund_id)
         assert "Traceback" not in shell.log.read_text()
-        shell.type("holdfast audit --full")
+        shell.type("holdfast audit")

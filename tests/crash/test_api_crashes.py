@@ -65,7 +65,7 @@ def check_outcome(system, shop, answers, *, orders):
 
     wait_until(lambda: len(in_feed()) >= len(answers), what="the feed has all answers")
     assert in_feed() == sorted(answer["id"] for answer in answers)
-    system.holdfast("audit", "--full")
+    system.holdfast("audit")
 
 
 @pytest.mark.matrix(keep=1)

@@ -46,7 +46,7 @@ def a_shop_gets_webhooks(site: Site, begin: Begin) -> None:
         _holdfast(site, *webhook, "remove", site.shop.id)
     # The site's final check expects its shop to read every event from the queue.
     _holdfast(site, "events", "replay", "--shop", site.shop.id, "--since", "2000-01-01")
-    _holdfast(site, "audit", "--full")
+    _holdfast(site, "audit")
 
 
 def _holdfast(site: Site, *arguments: object) -> None:

@@ -146,4 +146,4 @@ def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monke
         reader.follow(first_page.partition("\n## 2. ")[2] + next_pages)
         reader.wait_for_balances(_BALANCES)
         wait_for_shipments("maple", {"o-3", "o-4", "o-6", "o-8"})
-        reader.type("holdfast audit --full")
+        reader.type("holdfast audit")

@@ -193,7 +193,7 @@ async def close_the_books(world):
     await until(has_no_work, lambda: f"an empty to-do list; it has {list(left.values())}")
     balance = world.bank.balance
     require(balance == 0, Promise.EVERYONE, f"the client account still has {money(balance)}")
-    for command in (("reconcile",), ("safeguarding",), ("audit", "--full")):
+    for command in (("reconcile",), ("safeguarding",), ("audit",)):
         await _passes(world, command)
 
 

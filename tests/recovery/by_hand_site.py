@@ -116,7 +116,7 @@ class Site:
         environment = self.system.environment | {"HOLDFAST_DATABASE_URL": self.ada.database_url}
         with closing(Terminal(environment)) as terminal:
             wait_for_success(terminal, "reconcile", "--day", str(day), "--json", printing='"ok": true')
-            exit_code, printed = terminal.run(["audit", "--full"])
+            exit_code, printed = terminal.run(["audit"])
         assert exit_code == 0, printed
 
     def kept_copies(self, file):

@@ -231,4 +231,4 @@ def check_the_outcome(site, shop, early, lost):
     unmatched = "SELECT 1 FROM bank_debits WHERE booked_as IS NULL"
     wait_until(lambda: not site.sql(unmatched), what="the lost payouts' debits leave suspense")
     site.as_owner("holdfast recover report && holdfast reconcile")
-    site.audit("holdfast audit --full")
+    site.audit("holdfast audit")

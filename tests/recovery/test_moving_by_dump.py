@@ -206,4 +206,4 @@ def trade_after(site, shop):
     assert sorted(payment.amount_minor for payment in site.payments()) == [2_000, 4_000, 8_000]
     assert site.sql("SELECT seller_id, available_minor FROM available_balances") == [("s-1", 1_000)]
     assert site.sql("SELECT 1 FROM forgotten") == []
-    site.as_owner(f"holdfast audit && {audit} && holdfast reconcile")
+    site.as_owner(f"{audit} && holdfast reconcile")

@@ -153,4 +153,4 @@ def test_documented_examples_pay_dispute_and_refund_an_order_with_curl(system, a
         return sorted(event["data"]["amount"] for event in events if event["type"] == "hold.refunded")
 
     wait_until(lambda: refunded() == [250, 400], what="the feed has both refunds")
-    system.holdfast("audit", "--full")
+    system.holdfast("audit")

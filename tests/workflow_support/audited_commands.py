@@ -131,7 +131,7 @@ def _audit_after_each_command(request: pytest.FixtureRequest, monkeypatch: pytes
 
 def _writing_command(arguments: Sequence[str]) -> str | None:
     words = released_name(" ".join(arguments[:3])).split()
-    # A full audit records an action too.
+    # An audit records an action too.
     return next(
         (name for name in (*all_policies(), "audit") if name.split() == words[: name.count(" ") + 1]), None
     )

@@ -28,7 +28,7 @@ def keep_plans(engine):
 
 
 def _discard_plans_for_a_temporary_table(connection, _cursor, statement, *_):
-    # An incremental audit hides tables behind temporary ones, which a kept plan would not see.
+    # A temporary table can hide a real one, which a kept plan would go on reading.
     if "CREATE TEMP" in statement:
         connection.connection.driver_connection.execute("DISCARD PLANS", prepare=False)
 
@@ -74,7 +74,7 @@ def _become_replica(driver, _record):
 
 
 def run_audit_with_cached_plans(connection):
-    """Run the full audit as prepared statements; the session prepares nothing else from now on."""
+    """Run the audit as prepared statements; the session prepares nothing else from now on."""
     driver = connection.connection.driver_connection
     # PostgreSQL keeps prepared statements over a rollback, but psycopg would deallocate them.
     driver._prepared.clear = lambda: False
@@ -83,5 +83,4 @@ def run_audit_with_cached_plans(connection):
     try:
         return run_audit(connection)
     finally:
-        # An incremental audit hides tables behind temporary ones, which a cached plan would not see.
         driver.prepare_threshold = None

@@ -16,7 +16,7 @@ _MESSAGES_SINCE: Final = removed_before_sql(Kind.MESSAGES)
 _INBOX_SINCE: Final = removed_before_sql(Kind.INBOX)
 
 # Label, table, business key, and the condition that selects the rows in which the key is unique.
-BUSINESS_KEYS: Final = (
+_BUSINESS_KEYS: Final = (
     ("order", "payments", "shop_id, order_id", "true"),
     ("bank reference", "payments", "shop_id, bank_reference", "state = 'received'"),
     (
@@ -35,7 +35,7 @@ BUSINESS_KEYS: Final = (
 _ONE_EFFECT_PER_BUSINESS_KEY = " UNION ALL ".join(
     f"SELECT '{name} ' || concat_ws('/', {key}) AS example, count(*) > 1 AS broken"
     f" FROM {table} WHERE {among} GROUP BY {key}"
-    for name, table, key, among in BUSINESS_KEYS
+    for name, table, key, among in _BUSINESS_KEYS
 )
 
 _EFFECTS_COME_FROM_EVENTS = f"""

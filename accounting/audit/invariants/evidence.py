@@ -212,7 +212,7 @@ _SUBJECTS: Final = (
         "r.state <> 'ready'",
     ),
 )
-EVENT_TYPES: Final = listed(list({type_ for subject in _SUBJECTS for type_ in subject.types}))
+_EVENT_TYPES: Final = listed(list({type_ for subject in _SUBJECTS for type_ in subject.types}))
 
 
 def _events_of(subject: _Subject) -> str:
@@ -228,7 +228,7 @@ def _events_of(subject: _Subject) -> str:
 
 _EVENTS_HAVE_THEIR_ROWS: Final = f"""
     WITH emitted AS MATERIALIZED (
-        SELECT event_id, shop_id, type, occurred_at, data FROM events WHERE type IN ({EVENT_TYPES})
+        SELECT event_id, shop_id, type, occurred_at, data FROM events WHERE type IN ({_EVENT_TYPES})
     )
     {" UNION ALL ".join(map(_events_of, _SUBJECTS))}
 """

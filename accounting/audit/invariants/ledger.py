@@ -85,7 +85,6 @@ _CASH_LIES_ON_ACCOUNTS = """
     ) AS line ON line.line_id = p.cause_id
     WHERE p.account IS NOT NULL
     UNION ALL
-    -- Covers the postings that an incremental audit does not read.
     SELECT 'cash on ' || s.account, a.bank_id IS NULL
     FROM cash_subtotals AS s
     LEFT JOIN bank_accounts AS a

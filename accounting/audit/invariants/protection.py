@@ -48,7 +48,7 @@ _DELIVERY_WAS_REPORTED: Final = """CASE
     WHEN (SELECT type = 'order.delivered' FROM inbox
           WHERE source = '/shops/' || h.shop_id AND event_id = e.data ->> 'event_id') THEN true
     ELSE EXISTS (
-        SELECT FROM public.operator_actions
+        SELECT FROM operator_actions
         WHERE (subject, action) = (h.shop_id || '/' || h.order_id, 'delivery_recorded')
           AND details -> 'sellers' @> to_jsonb(h.seller_id)) END"""
 

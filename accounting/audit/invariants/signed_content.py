@@ -210,7 +210,7 @@ _RESOLUTION: Final = _content_hash(
     "dispute.resolved", _text("dispute_id", "d.dispute_id"), _number("refunds", "listed.refunds")
 )
 # A dispute's shares name the sellers of its opening. Once it is lost, they and its refund add up to its
-# resolution. The join with `payments` limits an incremental audit to the changed orders.
+# resolution.
 DISPUTE_SHARES_WERE_SIGNED: Final = f"""
     SELECT 'shares of dispute ' || l.shop_id || '/' || l.loss_id AS example,
            NOT coalesce(listed.fits, true)

@@ -122,18 +122,17 @@ _REVIEWS_WERE_APPROVED = f"""
     WHERE t.cancel_reason = 'cancelled' OR r.payout_id IS NOT NULL
 """
 
-# The incremental audit also reads all attempts, because it reads all destinations.
 _REMOVED_DESTINATIONS_ARE_UNUSED = """
     SELECT concat_ws('/', shop_id, seller_id, destination_id) AS example,
            (d.removed_at IS NULL) <> (requested.shop_id IS NULL) AS broken
     FROM (SELECT * FROM destinations WHERE removed_at IS NOT NULL) AS d
     FULL JOIN (
-        SELECT shop_id, seller_id, destination_id FROM public.password_attempts
+        SELECT shop_id, seller_id, destination_id FROM password_attempts
         WHERE purpose = 'destination_removal' AND state = 'accepted'
         UNION
         SELECT split_part(subject, '/', 1), substr(subject, strpos(subject, '/') + 1),
                details ->> 'destination_id'
-        FROM public.operator_actions WHERE action = 'destination_removed'
+        FROM operator_actions WHERE action = 'destination_removed'
     ) AS requested USING (shop_id, seller_id, destination_id)
     UNION ALL
     SELECT w.shop_id || '/' || w.withdrawal_id,
@@ -151,7 +150,7 @@ _REMOVED_DESTINATIONS_ARE_UNUSED = """
 
 # Erased passwords and overwritten accounts are exempt from decryption, so each needs its operator action.
 _ERASURES_ARE_ON_RECORD = """
-    WITH erasures AS (SELECT subject, details FROM public.operator_actions WHERE action = 'seller_erased')
+    WITH erasures AS (SELECT subject, details FROM operator_actions WHERE action = 'seller_erased')
     SELECT shop_id || '/' || seller_id AS example,
            CASE WHEN erased_at IS NULL THEN password_hash = ''
                 ELSE password_hash <> '' OR named.subject IS NULL END AS broken

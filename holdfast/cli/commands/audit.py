@@ -9,19 +9,9 @@ from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
 from accounting.audit.archives import ArchiveFolder, check_files
-from accounting.audit.checkpoints import (
-    Checkpoint,
-    SignedMark,
-    find_failures,
-    find_last_full_audit,
-    record_failures,
-    record_full_audit,
-    write_mark,
-    write_progress,
-)
 from accounting.audit.inbox_signatures import Proof
 from accounting.audit.run import CHECKS, CheckResult, SchemaNotCurrent, must_be_current
-from accounting.audit.signed_checkpoints import NoMark, find_fitting_mark, sign_mark
+from accounting.audit.store import find_last_audit, record_audit
 from accounting.audit.verification import verify
 from accounting.day_close.checks import DayOutcome
 from accounting.day_close.store import DayRecord, find_newest_records
@@ -38,55 +28,44 @@ from infra.settings import SettingsError
 
 @dataclass(frozen=True, slots=True)
 class _Outcome:
-    """An audit's result; `signed` is its checkpoint, or `no_mark` says why it has none."""
+    """An audit's result, with the notices and summaries that are printed beside it."""
 
     findings: list[CheckResult]
     coverage: Coverage
     weak_points: list[str]
     days: list[DayRecord]
     proof: Proof
-    mark: Checkpoint | None
-    last_full: str | None
-    signed: SignedMark | None
-    no_mark: str
+    previous_audit_at: str | None
 
     @property
     def ok(self) -> bool:
         return all(finding.ok for finding in self.findings)
 
 
-@example("--full")
+@example("--archive /var/lib/holdfast/archive")
 def audit(
     *,
-    full: Annotated[
-        bool, typer.Option("--full", help="Check everything, including what earlier audits verified.")
-    ] = False,
+    _full: Annotated[bool, typer.Option("--full", help="Has no effect: every audit is full.")] = False,
     archive: Annotated[
         Path | None,
-        typer.Option("--archive", metavar="DIR", help="With --full, also read this folder's archive files."),
+        typer.Option("--archive", metavar="DIR", help="Also read this folder's archive files."),
     ] = None,
     json: JsonOption = False,
 ) -> None:
     """
     Check that the ledger is consistent with the orders, transfers and signed events; exits 1 if it is not.
 
-    It reads one database snapshot and is safe to run at any time. Without --full it skips old rows that an
-    earlier audit verified.
+    It reads every row, in one database snapshot, and is safe to run at any time.
     """
-    folder = None if archive is None else _list_folder(archive, full=full)
+    folder = None if archive is None else _list_folder(archive)
     environment = _open()
-    with environment.reading(with_copies=True) as connection:
+    with environment.reading() as connection:
         try:
             must_be_current(connection)
         except SchemaNotCurrent as error:
             raise CommandFailed(f"{error}: run `holdfast migrate`") from None
-        outcome = _read(connection, environment, None if full else find_fitting_mark(connection), folder)
-        failed_before = find_failures(connection)
-    if (failed := {finding.check.name for finding in outcome.findings if not finding.ok}) != failed_before:
-        _record_failures(environment, failed)
-    if full or outcome.signed is not None:
-        with environment.changing() as connection:
-            _leave_marks(connection, outcome, full=full)
+        outcome = _read(connection, environment, folder)
+    _record(environment, outcome)
     if json:
         print_json(_as_json_report(outcome))
     else:
@@ -95,58 +74,42 @@ def audit(
         _print_text(outcome.findings, outcome.coverage)
         _print_day_summary(outcome.days)
         _print_signature_summary(outcome.proof)
-        _print_skipped(outcome)
     if not outcome.ok:
         raise typer.Exit(FAILED)
 
 
-def _list_folder(path: Path, *, full: bool) -> ArchiveFolder:
-    if not full:
-        raise BadUsage("--archive needs --full")
+def _list_folder(path: Path) -> ArchiveFolder:
     try:
         return ArchiveFolder(path, list_files(path))
     except OSError as error:
         raise BadUsage(f"--archive {path}: {error.strerror}") from None
 
 
-def _read(
-    connection: Connection, environment: Environment, mark: Checkpoint | None, folder: ArchiveFolder | None
-) -> _Outcome:
-    """Check everything, or only what is new since a checkpoint, in one snapshot."""
+def _read(connection: Connection, environment: Environment, folder: ArchiveFolder | None) -> _Outcome:
+    """Check everything in one snapshot."""
     vault = environment.vault if environment.has_vault else None
     with progress(len(CHECKS)) as on_check:
         verified = verify(
             connection,
             vault,
-            mark,
             connections=environment.settings.database_pool_size,
             begin=environment.changing,
             on_check=on_check,
         )
     findings = verified.findings + ([] if folder is None else [check_files(connection, folder)])
-    signed = None
-    no_mark = ""
     is_whole = all(finding.ok for finding in findings)
-    if is_whole:
-        try:
-            signed = sign_mark(connection, vault, verified.heads, mark)
-        except NoMark as error:
-            no_mark = str(error)
     return _Outcome(
         findings=findings,
         coverage=read_coverage(connection, is_whole=is_whole),
         weak_points=find_weak_points(connection),
         days=find_newest_records(connection),
         proof=verified.proof,
-        mark=mark,
-        last_full=find_last_full_audit(connection, mark),
-        signed=signed,
-        no_mark=no_mark,
+        previous_audit_at=find_last_audit(connection),
     )
 
 
 def _as_json_report(outcome: _Outcome) -> dict[str, object]:
-    mark = outcome.mark
+    """Return the report. `of_new`, `unread_rows` and `proven_before` say that nothing was skipped."""
     return {
         "ok": outcome.ok,
         "notices": outcome.weak_points,
@@ -157,43 +120,34 @@ def _as_json_report(outcome: _Outcome) -> dict[str, object]:
                 "checked": finding.checked,
                 "violations": finding.violations,
                 "examples": finding.examples,
-                "of_new": finding.of_new,
+                "of_new": False,
             }
             for finding in outcome.findings
         ],
         "days": [day.as_json() for day in outcome.days],
-        "unread_rows": outcome.proof.unread_rows,
+        "unread_rows": 0,
         "resumed_messages": outcome.proof.resumed,
-        "proven_before": mark and {"link": mark.head.link_id, "at": mark.proven_at},
-        "read_in_full_at": outcome.last_full,
+        "proven_before": None,
+        "read_in_full_at": outcome.previous_audit_at,
     }
 
 
 def _open() -> Environment:
-    """Also open the vault if its key is set, to sign a checkpoint for the next audit."""
+    """Also open the vault if its key is set, to verify encrypted values and to sign the audit's progress."""
     try:
         return Environment(Resource.DATABASE | Resource.VAULT)
     except SettingsError:
         return Environment(Resource.DATABASE)
 
 
-def _record_failures(environment: Environment, checks: set[str]) -> None:
-    """Record the failed checks, or only warn if the database is read-only, as a standby is."""
+def _record(environment: Environment, outcome: _Outcome) -> None:
+    """Record the result, or only warn if that is refused, as on a standby."""
+    failed_checks = [finding.check.name for finding in outcome.findings if not finding.ok]
     try:
         with environment.changing() as connection:
-            record_failures(connection, checks)
+            record_audit(connection, messages=outcome.proof.messages, failed_checks=failed_checks)
     except CommandFailed as error:
-        print_error(f"warning: the console will not show this result: {error}")
-
-
-def _leave_marks(connection: Connection, outcome: _Outcome, *, full: bool) -> None:
-    """Record under this login what was checked, for the next audit and for the alert on audit age."""
-    if outcome.signed is not None:
-        write_mark(connection, outcome.signed)
-    if outcome.mark is None:
-        write_progress(connection, None)
-    if full:
-        record_full_audit(connection, messages=outcome.proof.messages, ok=outcome.ok)
+        print_error(f"warning: cannot record this audit for the console and the alerts: {error}")
 
 
 def _print_text(findings: list[CheckResult], coverage: Coverage) -> None:
@@ -257,17 +211,4 @@ def _print_signature_summary(proof: Proof) -> None:
         print_line(
             f"{proof.by_secret:,} of {proof.messages:,} messages are signed with a shared secret:"
             " anyone who knows the secret could have signed them"
-        )
-
-
-def _print_skipped(outcome: _Outcome) -> None:
-    """Print what was skipped, so that an incremental audit is not mistaken for a full one."""
-    mark = outcome.mark
-    if outcome.no_mark:
-        print_line(f"the next audit reads everything again: {outcome.no_mark}")
-    if mark is not None:
-        print_line(
-            f"skipped: what was verified at {mark.proven_at:%Y-%m-%d %H:%M} UTC, up to link"
-            f" {mark.head.link_id:,} with {mark.head.total_postings:,} postings; `holdfast audit"
-            f" --full` checks it, and last did so at {outcome.last_full} UTC"
         )

@@ -123,7 +123,7 @@ def verify(
             for part in json_chunks({"ok": False, "heads": count}, {"problems": problems}):
                 Printed().write(part)
         elif ok:
-            print_line(f"the database has all {count} signed heads; now run `holdfast audit --full`")
+            print_line(f"the database has all {count} signed heads; now run `holdfast audit`")
         else:
             for problem in problems:
                 print_line(f"link {problem['link']}: {problem['problem']}")

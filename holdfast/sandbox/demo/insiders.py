@@ -64,7 +64,7 @@ def _try_as_owner(installation: Installation) -> Expectation:
     if taken is None:
         return Expectation("the database's owner gives a hold to another seller", ["no hold is open"])
     order_id, hold_id = taken
-    audit = json.loads(installation.run_command("audit", "--full", "--json", may_say_no=True))
+    audit = json.loads(installation.run_command("audit", "--json", may_say_no=True))
     is_named = any(f"hold {hold_id}" in check["examples"] for check in audit["checks"])
     return Expectation(
         f"the database owner disables triggers and moves {order_id} to another seller: the audit "

@@ -37,7 +37,7 @@ operator_actions = Table(
     written_by(),
     Index("operator_actions_subject_idx", "subject"),  # `holdfast trace`
     Index(None, "xact"),  # the action that explains a change in `safeguard_changes`
-    # Finds the last full audit.
+    # Finds the last audit.
     Index("operator_actions_in_full_idx", "acted_at", postgresql_where=text("action = 'audited_in_full'")),
     # Finds the refunds that were settled by hand, whose debits operators must match.
     Index(

@@ -177,7 +177,7 @@ chain_progress = Table(
     CheckConstraint("chain_id = 1", name="one_row"),
 )
 
-# Signed audit checkpoints: the next audit need not re-read the data that they cover.
+# The signed progress of an unfinished audit, so that an interrupted one can resume.
 proven_marks = Table(
     "proven_marks",
     metadata,
@@ -186,7 +186,7 @@ proven_marks = Table(
     Column("kid", Text, nullable=False),
     Column("signature", LargeBinary, nullable=False),
     Column("database_login", Text, nullable=False),
-    # The progress of a full audit, so that an interrupted one can resume.
+    # False for a checkpoint of a release up to 0.12, of which only the time is read.
     Column("is_progress", Boolean, nullable=False, server_default=text("false")),
 )
 

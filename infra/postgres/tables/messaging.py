@@ -53,7 +53,7 @@ inbox = Table(
     moment("received_at", default_now=True),
     # The signed messages that carried it; null for events accepted by an earlier release.
     Column("proof_id", Uuid, nullable=True),
-    # Events received since the last audit.
+    # The events of a period, for retention.
     Index(None, "received_at", postgresql_using="brin", postgresql_with={"autosummarize": "on"}),
 )
 
@@ -190,7 +190,7 @@ events = Table(
     Column("data", JSON, nullable=False),
     written_by(),
     # An ordinary order has four events. Each enters the primary key and these three indexes, and no other.
-    Index(None, "xact"),  # new rows of all shops, for the hash chain, the incremental audit and retention
+    Index(None, "xact"),  # new rows of all shops, for the hash chain and retention
     Index(None, "shop_id", "occurred_at"),  # replays of events and webhooks, and the feed's start by time
     Index("events_feed_idx", "shop_id", text(FEED_POSITION), "event_id"),  # the HTTP API's feed
     # Answers to queries, which are deleted after a week.

@@ -87,7 +87,7 @@ payments = Table(
         unique=True,
         postgresql_where=text("state = 'received'"),
     ),
-    # Recent orders: the overdue scan for those not held, the incremental audit, lists and search. Entries: 2.
+    # Recent orders: the overdue scan for those not held, lists and search. Entries: 2.
     Index("payments_arrival_idx", "received_at"),
     # Orders that await their first credit: expiry, a buyer's other unpaid orders, and the gauge of releases
     # without a credit. Entries: 1.

@@ -92,7 +92,7 @@ bank_credits = Table(
     CheckConstraint("(payment_id IS NULL) = (matched_at IS NULL)", name="matched"),
     CheckConstraint("taken_back_at IS NULL OR payment_id IS NULL", name="taken_back"),
     UniqueConstraint("bank_id", "statement_line"),  # The business key. Entries: 2, as in the primary key.
-    Index(None, "xact"),  # New rows, for the hash chain and the incremental audit. Entries: 2.
+    Index(None, "xact"),  # New rows, for the hash chain. Entries: 2.
     # Lookup by normalised reference, from a payment or from a reversing debit. Entries: 2.
     Index("bank_credits_comparable_idx", text(f"({comparable_sql('bank_reference')})")),
     # Credits in suspense, for the overdue scan, the day close and the operators' queries. Entries: 1.

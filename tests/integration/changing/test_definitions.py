@@ -57,7 +57,7 @@ def test_view_and_function_definition_files_match_the_migrated_database(migrated
     [
         ("signing_keys", " WITH (security_barrier)", "", "security_barrier"),
         ("suspend_shop", " SECURITY DEFINER", "", "SECURITY INVOKER"),
-        ("note_proven", ", pg_temp", "", "search_path"),
+        ("note_progress", ", pg_temp", "", "search_path"),
         ("suspend_shop", "which text", "which varchar", "changes the arguments"),
         ("bank_reach", "SELECT reach", "SELECT reach AS other", "cannot change name of view column"),
         ("bank_reach", "VIEW bank_reach", "VIEW other", "must begin with"),
@@ -82,12 +82,12 @@ def test_migration_generated_from_edited_definitions_applies_to_any_schema_and_k
     awkward = r'100% :name \n """'
     edit(folder, "transfer_gate", "'_house'", "'_other'")
     edit(folder, "freeze_seller", "has no seller", "lacks the seller")
-    edit(folder, "note_proven", "- 100", "- 200")
+    edit(folder, "note_progress", "IS NOT NULL", "<> ''")
     edit(folder, "signing_keys", "use = 'sig'", "use = 'sig' AND kid NOT IN (TABLE unusual)")
     (folder / "views/unusual.sql").write_text(f"CREATE OR REPLACE VIEW unusual AS SELECT '{awkward}' AS kid;")
     definitions = read_definitions(folder)
     changes = find_changes(migrated, definitions)
-    assert sorted(changes) == ["freeze_seller", "note_proven", "signing_keys", "transfer_gate", "unusual"]
+    assert sorted(changes) == ["freeze_seller", "note_progress", "signing_keys", "transfer_gate", "unusual"]
 
     with installed(blank_database_url, "elsewhere") as other:
         assert find_changes(other, read_definitions()) == {}

@@ -10,7 +10,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from accounting.audit.archives import check_archives
-from accounting.audit.signed_checkpoints import prove_heads
+from accounting.audit.own_signatures import prove_heads
 from infra.keys.opening import prove_encrypted
 from infra.keys.vault import open_vault
 from infra.messaging.outbox import CommandRow
@@ -63,8 +63,8 @@ def books_are_right(holdfast: Holdfast) -> None:
         broken = {check["name"] for check in holdfast("audit", "--json").json["checks"] if not check["ok"]}
     else:
         with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
-            findings = [*run_audit_with_cached_plans(connection), *check_archives(connection, None)]
-            assert not prove_heads(connection, None).broken
+            findings = [*run_audit_with_cached_plans(connection), *check_archives(connection)]
+            assert not prove_heads(connection).broken
             assert not prove_encrypted(connection, open_vault(settings)).broken
         broken = {finding.check.name for finding in findings if not finding.ok}
     assert broken - {"postings_are_chained_in_time", "inbox_was_signed"} == set()

@@ -20,7 +20,7 @@ from workers.payment.orders import handlers
 def audit_findings(harness):
     with harness.engine.begin() as connection:
         register_signers(connection)
-        return prove_inbox(connection, newest=None).broken
+        return prove_inbox(connection).broken
 
 
 def test_existing_money_in_a_retired_currency_can_be_refunded_and_paid_out(cli, make_harness, monkeypatch):

@@ -377,8 +377,7 @@ GAUGES = (
     ),
     Gauge(
         "holdfast_full_audit_age_seconds",
-        "Time since 'holdfast audit --full' last passed, or since the database was created."
-        " Normal: below 7 days.",
+        "Time since an audit last passed, or since the database was created. Normal: below 7 days.",
         (),
         """
         SELECT coalesce(greatest(0, extract(epoch FROM clock_timestamp() - coalesce(

@@ -1,7 +1,8 @@
 """What operators review: proposals, quarantined messages, recorded actions and audits."""
 
+import json
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 from uuid import UUID
 
@@ -19,7 +20,6 @@ from sqlalchemy import (
     text,
 )
 
-from accounting.audit.checkpoints import find_newest_mark, read_mark
 from infra.postgres.states import ProposalState, RecordState
 from infra.postgres.tables import operator_actions, proposals, recorded_messages
 from ledger.ids import ShopId
@@ -32,8 +32,10 @@ _M = recorded_messages.c
 # Far more than are logged between a request's commit and the page that reports it.
 _LATEST_ACTIONS: Final = 10_000
 _IS_LIVE: Final = _P.expires_at > func.statement_timestamp()
-# As text, so that the planner sees that the index of open proposals applies.
+# As text, so that the planner sees that the indexes of open proposals and of audits apply.
 _IS_OPEN: Final = literal_column("(state IN ('given', 'proposed', 'approved'))", Boolean)
+_IS_AUDIT: Final = literal_column("action = 'audited_in_full'", Boolean)
+_AUDIT_PASSED: Final = literal_column("details -> 'ok' = 'true'", Boolean)
 _PROPOSALS: Final = select(
     _P.proposal_id,
     _P.command,
@@ -139,26 +141,30 @@ def has_logged_action(connection: Connection, proposal_id: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Audits:
-    """The last audit that passed and left a checkpoint, and the last full audit with its result."""
+    """When an audit last passed, and the last audit with its result."""
 
     passed_at: datetime | None
-    full_at: datetime | None
-    full_by: str | None
-    full_ok: bool | None
+    last_at: datetime | None
+    last_by: str | None
+    last_ok: bool | None
 
 
 def read_audits(connection: Connection) -> Audits:
-    """Return the last audits as recorded; only `holdfast audit` verifies a checkpoint's signature."""
-    kept = find_newest_mark(connection)
+    audits = (
+        select(_A.acted_at, _A.operator, _AUDIT_PASSED).where(_IS_AUDIT).order_by(_A.acted_at.desc()).limit(1)
+    )
+    last_at, last_by, last_ok = connection.execute(audits).one_or_none() or (None, None, None)
+    passes = (connection.scalar(audits.where(_AUDIT_PASSED)), _find_checkpoint_time(connection))
+    passed_at = max(filter(None, passes), default=None)
+    return Audits(passed_at=passed_at, last_at=last_at, last_by=last_by, last_ok=last_ok)
+
+
+def _find_checkpoint_time(connection: Connection) -> datetime | None:
+    """Read stored data: up to 0.12, an audit without `--full` recorded its pass only as a checkpoint."""
+    content = connection.scalar(
+        text("SELECT content FROM proven_marks WHERE NOT is_progress ORDER BY mark_id DESC LIMIT 1")
+    )
     try:
-        passed_at = None if kept is None else read_mark(kept.content).proven_at
+        return datetime.fromisoformat(json.loads(content)["proven_at"]).astimezone(UTC)
     except ValueError, KeyError, TypeError:
-        passed_at = None
-    full = connection.execute(
-        text("""
-            SELECT acted_at, operator, details -> 'ok' = 'true' FROM operator_actions
-            WHERE action = 'audited_in_full' ORDER BY acted_at DESC LIMIT 1
-        """)
-    ).one_or_none()
-    full_at, full_by, full_ok = full or (None, None, None)
-    return Audits(passed_at=passed_at, full_at=full_at, full_by=full_by, full_ok=full_ok)
+        return None

@@ -200,7 +200,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
     TaskKind.DATA_LOSS: _cases(
         "forgotten WHERE state <> 'ended'", "found_at", "forgotten_id", detail="state"
     ),
-    # An incremental audit skips old rows, so it does not clear the failure of a full one.
+    # Stored data: up to 0.12, an audit could be recorded as failed without its checks.
     TaskKind.FAILED_AUDIT: _cases("audit_failures", "failed_since", "check_name", detail="check_name")
     + " UNION ALL "
     + _cases(
@@ -208,7 +208,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
            AS newest WHERE details -> 'ok' = 'false' AND NOT EXISTS (SELECT FROM audit_failures)""",
         "acted_at",
         "action_id",
-        detail="'the last full audit failed'",
+        detail="'the last audit failed'",
     ),
     # Every process keeps a connection under its name, which any login can see.
     TaskKind.STOPPED_PROCESSES: _cases(

@@ -3,8 +3,7 @@
 import pytest
 from sqlalchemy import Engine, text
 
-from accounting.audit.incremental import SEALED
-from accounting.audit.run import CHECKS, run_audit
+from accounting.audit.run import CHECKS, SEALED, run_audit
 from tests.integration.command_support.rich_history import history
 
 __all__ = ["history"]

@@ -1,21 +1,19 @@
 """
 The audit finds and names changes made with full database rights and triggers disabled.
 
-Each corruption is applied to a ledger with every kind of history. Exactly the related checks fail, in a full
-and in an incremental audit, and the message of the first names the row.
+Each corruption is applied to a ledger with every kind of history. Exactly the related checks fail, and the
+message of the first names the row.
 """
 
 import pytest
 from sqlalchemy import Engine, text
 
 from accounting.audit.inbox_signatures import prove_inbox
-from accounting.audit.run import run_audit
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
 from tests.integration.accounting.audit.corruptions import OF_THE_BOOKS, Corruption
 from tests.integration.accounting.audit.corruptions_of_records import OF_RECORDS
 from tests.integration.accounting.audit.corruptions_of_witnesses import OF_WITNESSES
-from tests.integration.accounting.audit.marks_of_audits import mark_of_the_beginning
 from tests.integration.command_support.rich_history import history
 from tests.workflow_support.cached_plans import disable_triggers, run_audit_with_cached_plans
 from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
@@ -30,8 +28,8 @@ def test_at_least_40_distinct_corruptions_are_tested() -> None:
 
 
 @pytest.fixture(scope="module")
-def full_audits(database_url):
-    """Sessions that keep the full audit's plans; an incremental audit would discard them."""
+def auditor(database_url, history):
+    """Sessions that fire no triggers, and keep the audit's plans."""
     with database_engine(database_url) as engine:
         disable_triggers(engine)
         yield engine
@@ -44,21 +42,13 @@ def corrupt(connection, corruption):
 
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda corruption: corruption.name)
-def test_audit_detects_each_corruption_and_names_the_row(
-    history: Engine, full_audits: Engine, corruption: Corruption
-) -> None:
-    with full_audits.connect() as connection:
+def test_audit_detects_each_corruption_and_names_the_row(auditor: Engine, corruption: Corruption) -> None:
+    with auditor.connect() as connection:
         named = connection.execute(text(corruption.named)).scalar_one()
         corrupt(connection, corruption)
         findings = run_audit_with_cached_plans(connection)
         red = {finding.check.name: finding.examples for finding in findings if not finding.ok}
-    with history.connect() as connection:
-        mark = mark_of_the_beginning(connection)
-        connection.execute(text("SET LOCAL session_replication_role = replica"))
-        corrupt(connection, corruption)
-        red_of_new = {finding.check.name for finding in run_audit(connection, mark=mark) if not finding.ok}
-        assert red_of_new == set(red)
-        if faults := prove_inbox(connection, newest=None).broken:
+        if faults := prove_inbox(connection).broken:
             red["inbox_was_signed"] = faults
         if closed := prove_encrypted(connection, Vault(ENCRYPTION_KEY)).broken:
             red["encrypted_opens"] = closed

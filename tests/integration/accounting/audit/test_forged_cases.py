@@ -1,17 +1,13 @@
 """The audit passes card cases in every state, and finds each forged notice, case and freeze."""
 
-from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
 from sqlalchemy import text
 
 from accounting.audit.inbox_signatures import prove_inbox
-from accounting.audit.incremental import BOUNDED
-from accounting.audit.run import CHECKS, run_audit
 from ledger.ids import key_id
 from tests.integration.accounting.audit.corruptions import violations
-from tests.integration.accounting.audit.marks_of_audits import mark_of_now, mark_of_the_beginning
 from tests.integration.accounting.retention.retention_support import catch_up
 from tests.workflow_support.cards import CardShop, audit_findings, line, notice_reported
 from tests.workflow_support.events import dispute_opened, dispute_resolved, order_paid, refund_requested
@@ -103,12 +99,10 @@ def books(database_url):
         harness.close()
 
 
-def test_unaltered_card_cases_pass_the_audit_and_can_be_checked_incrementally(books):
+def test_unaltered_card_cases_pass_the_audit(books):
     assert audit_findings(books.engine) == {}
     with books.engine.connect() as connection:
-        assert prove_inbox(connection, newest=None).broken == ()
-        findings = run_audit(connection, mark=mark_of_the_beginning(connection))
-    assert {finding.check.name for finding in findings if not finding.of_new} & BOUNDED == set()
+        assert prove_inbox(connection).broken == ()
 
 
 def _notice(change, case_id="open"):
@@ -243,20 +237,13 @@ def test_audit_reports_a_rejected_card_notice_inserted_as_if_accepted(books):
 def test_audit_detects_a_notice_dated_earlier_than_its_signed_message(books):
     with books.engine.connect() as connection:
         forge(connection, _notice("sent_at = sent_at - interval '1 second'"))
-        [fault] = prove_inbox(connection, newest=None).broken
+        [fault] = prove_inbox(connection).broken
     assert fault.endswith("was signed at another time")
 
 
 @pytest.mark.parametrize("case_id", ["escalated", "orphan"])
-def test_incremental_audit_checks_new_notices_of_finished_or_unknown_orders(books, monkeypatch, case_id):
-    checks = [check for check in CHECKS if check.name in {SIGNED, CASES}]
-    monkeypatch.setattr("accounting.audit.run.CHECKS", checks)
-    found = []
-    for received_at in ("received_at", "clock_timestamp()"):
-        with books.engine.connect() as connection:
-            mark = mark_of_now(connection, reads_again=timedelta())
-            forge(connection, _notice(f"amount_minor = 1, received_at = {received_at}", case_id))
-            found.append(
-                {finding.check.name for finding in run_audit(connection, mark=mark) if not finding.ok}
-            )
-    assert found == [set(), {SIGNED} if case_id == "orphan" else {SIGNED, CASES}]
+def test_audit_checks_the_notices_of_finished_or_unknown_orders(books, case_id):
+    with books.engine.connect() as connection:
+        forge(connection, _notice("amount_minor = 1", case_id))
+        found = {name for name in (SIGNED, CASES) if violations(connection, name)}
+    assert found == ({SIGNED} if case_id == "orphan" else {SIGNED, CASES})

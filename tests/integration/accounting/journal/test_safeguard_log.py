@@ -109,7 +109,7 @@ def test_audit_reports_a_database_owners_change_until_two_operators_accept_it(da
     assert owner("migrate", "--finalize").exit_code == 0
     # Neither is done by a login that is an operator's at the time of its action.
     assert eve("operator", "remove", "eve").exit_code == 0
-    assert owner("audit", "--full").exit_code == 0
+    assert owner("audit").exit_code == 0
     assert reported(engine) == []
 
     with approvals(database_url):

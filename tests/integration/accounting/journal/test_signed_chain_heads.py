@@ -13,7 +13,7 @@ from accounting.journal.chain import HEADS_AT_ONCE, write_signed_head
 from infra.crypto.chain_heads import EXPORT_FILE, Head, read_lines, sign_head
 from infra.crypto.own_keys import KeyUse
 from infra.keys.own import ensure_own_keys, find_own_keys
-from tests.integration.accounting.audit.marks_of_audits import a_relay
+from tests.integration.accounting.audit.signing_relay import a_relay
 from tests.integration.command_support.command_runs import Holdfast
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import wait_for_autovacuum

@@ -110,7 +110,7 @@ _USES = {
 def test_the_audit_passes_after_each_command_of_the_owner(command, owner, harness):
     _USES[command](owner, harness)
     sign_chain(harness)
-    owner("audit", "--full")
+    owner("audit")
 
 
 def test_retention_reports_a_missing_archive_file_until_it_is_restored(owner, harness, archive):

@@ -4,7 +4,7 @@ from sqlalchemy import text
 
 from accounting.audit.archives import check_archives
 from accounting.audit.run import CHECKS
-from tests.integration.accounting.audit.marks_of_audits import a_relay
+from tests.integration.accounting.audit.signing_relay import a_relay
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import register_signers
 from workers.relay.anchor import extend_chain, sign_and_export_head
@@ -43,4 +43,4 @@ def failing(connection, *names):
         if check.name in names
         and connection.scalar(text(f"SELECT bool_or(broken IS NOT FALSE) FROM ({check.statement}) AS items"))
     }
-    return broken | {finding.check.name for finding in check_archives(connection, None) if not finding.ok}
+    return broken | {finding.check.name for finding in check_archives(connection) if not finding.ok}

@@ -280,8 +280,7 @@ def test_erasure_and_retention_leave_no_personal_data_and_the_audit_passes(
     assert at.search() == {}
     assert harness.value("SELECT count(*) FROM postings") == postings
     sign_chain(harness)
-    at.holdfast("audit", "--full", "--archive", str(archive))
-    at.holdfast("audit")
+    at.holdfast("audit", "--archive", str(archive))
     at.holdfast("chain", "verify", "--against", str(heads))
     exported = at.holdfast("seller", "export", shop, SELLER).json
     assert [(destination["account"], destination["masked"]) for destination in exported["destinations"]] == [
@@ -290,7 +289,7 @@ def test_erasure_and_retention_leave_no_personal_data_and_the_audit_passes(
 
     # Only Holdfast's signature excuses a missing file.
     harness.execute("UPDATE archives SET deleted_at = deleted_at + interval '1 second'")
-    assert "is missing" in at.holdfast("audit", "--full", "--archive", str(archive), exit_code=1).out
+    assert "is missing" in at.holdfast("audit", "--archive", str(archive), exit_code=1).out
     harness.execute("UPDATE archives SET deleted_at = deleted_at - interval '1 second'")
 
 

@@ -236,7 +236,7 @@ def holdfast(old, database_url, monkeypatch, capsys):
     run = runner(monkeypatch, capsys)
     while len(old.runs) < 2:
         ran = run(database_url, "retention", "run", "--json")
-        assert ran.exit_code == 0, ran.err + run(database_url, "audit", "--full").out[-3000:]
+        assert ran.exit_code == 0, ran.err + run(database_url, "audit").out[-3000:]
         old.runs.append(ran.json["tables"])
         sign_chain(old.harness)
     return lambda *arguments: run(database_url, *arguments)
@@ -266,13 +266,10 @@ def test_first_retention_run_archives_and_the_second_deletes(old, holdfast):
     assert b'\\"sealed\\"' not in files["signed_messages"]
 
 
-def test_full_and_incremental_audits_pass_after_retention(old, holdfast):
-    full = holdfast("audit", "--full", "--archive", str(old.folder), "--json")
-    assert _failed(full) == {}
-    assert {"archive_files_match", "archives_were_signed"} <= {check["name"] for check in full.json["checks"]}
-    incremental = holdfast("audit", "--json")
-    assert _failed(incremental) == {}
-    assert incremental.json["proven_before"]
+def test_audit_passes_after_retention(old, holdfast):
+    ran = holdfast("audit", "--archive", str(old.folder), "--json")
+    assert _failed(ran) == {}
+    assert {"archive_files_match", "archives_were_signed"} <= {check["name"] for check in ran.json["checks"]}
 
 
 def test_audit_reports_changed_missing_and_extra_archive_files(old, holdfast, tmp_path):
@@ -281,7 +278,7 @@ def test_audit_reports_changed_missing_and_extra_archive_files(old, holdfast, tm
     changed.write_bytes(gzip.compress(gzip.decompress(changed.read_bytes()).replace(b"CNY", b"EUR")))
     missing.unlink()
     (folder / "more.jsonl.gz").write_bytes(b"")
-    ran = holdfast("audit", "--full", "--archive", str(folder), "--json")
+    ran = holdfast("audit", "--archive", str(folder), "--json")
     assert (ran.exit_code, *_failed(ran)) == (1, "archive_files_match")
     assert set(_failed(ran)["archive_files_match"]) == {
         f"{changed.name} was changed",
@@ -379,7 +376,7 @@ def test_repeated_event_of_any_type_has_no_effect_after_retention(old, holdfast)
         assert bool(again) == event.envelope.source.startswith("/shops/"), event.envelope.type
         assert effects() == before, event.envelope.type
     catch_up(old.harness)
-    assert _failed(holdfast("audit", "--full", "--json")) == {}
+    assert _failed(holdfast("audit", "--json")) == {}
 
 
 def test_open_orders_and_disputes_can_be_finished_after_retention(old, holdfast):
@@ -402,7 +399,7 @@ def test_open_orders_and_disputes_can_be_finished_after_retention(old, holdfast)
         connection.execute(text(funded), {"order": orders.unpaid["order_id"]})
         assert failing(connection, "every_fact_has_its_event") == {"every_fact_has_its_event"}
     catch_up(old.harness)
-    assert _failed(holdfast("audit", "--full", "--json")) == {}
+    assert _failed(holdfast("audit", "--json")) == {}
 
 
 def test_no_role_may_write_archives_or_delete_evidence():

@@ -210,10 +210,10 @@ def test_audit_accepts_a_partly_deleted_batch_but_detects_forged_event_id(harnes
     ids = [first.envelope.id, credit.envelope.id]
     assert harness.execute("SELECT FROM inbox WHERE event_id = ANY(:ids)", ids=ids) == []
     with harness.engine.connect() as connection:
-        assert prove_inbox(connection, newest=None).broken == ()
+        assert prove_inbox(connection).broken == ()
         forged = text("UPDATE inbox SET event_id = 'forged' WHERE event_id = :id")
         connection.execute(forged, {"id": new.envelope.id})
-        assert any(new.envelope.id in fault for fault in prove_inbox(connection, newest=None).broken)
+        assert any(new.envelope.id in fault for fault in prove_inbox(connection).broken)
 
 
 def test_an_event_refused_for_reusing_an_id_stays_refused(harness, run):

@@ -173,7 +173,7 @@ def test_expiring_key_is_listed_unless_another_replaces_it_in_time(office, key, 
     assert any(key_id in case["detail"] for case in cases) == is_listed
 
 
-def test_failed_incremental_audit_checks_are_listed_until_they_pass(office, ada, monkeypatch):
+def test_failed_audit_checks_are_listed_until_they_pass(office, ada, monkeypatch):
     def audit(change_minor):
         office.harness.execute(
             f"UPDATE available_balances SET available_minor = available_minor + {change_minor}"

@@ -106,7 +106,7 @@ def test_install_page_leads_to_an_order_and_a_paid_withdrawal(
         onboard = f"holdfast shop create bolt --period-starts payment --protection-days 5 --out {out}"
         proposed = run_as("ada", f"{onboard} --ed25519 {key.public} --broker-url {servers.broker_url}")
         run_as("ben", f"holdfast proposal approve {proposed['proposal']}")
-        machine.run("set -a; . /etc/holdfast/set-up.env; holdfast audit --full")
+        machine.run("set -a; . /etc/holdfast/set-up.env; holdfast audit")
         servers.rabbitmq.load(json.loads((tmp_path / "bolt.broker-user.json").read_text()))
         given = json.loads(out.read_text())
         login = login_of(given["broker_url"])

@@ -89,7 +89,7 @@ def test_audit_accepts_an_expired_keys_message_unless_signed_after_expiry(engine
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
     receive_orders(transactions, ingress.authenticate(signed_hours_ago(3)))
     with engine.connect() as connection:
-        assert prove_inbox(connection, newest=None).broken == ()
+        assert prove_inbox(connection).broken == ()
         connection.execute(text("UPDATE sender_keys SET not_after = now() - interval '4 hours'"))
-        [fault] = prove_inbox(connection, newest=None).broken
+        [fault] = prove_inbox(connection).broken
     assert "its key was not valid at that time" in fault

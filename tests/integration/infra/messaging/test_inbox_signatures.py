@@ -35,19 +35,18 @@ def shop(engine: Engine) -> str:
     harness.a_seller(harness.platform(shop))
     with engine.begin() as connection:
         register_signers(connection)
-        assert prove_inbox(connection, newest=None) == replace(prove_inbox(connection, newest=2), messages=4)
     harness.close()
     return shop
 
 
 def _faults(connection: Connection) -> str:
-    return " | ".join(prove_inbox(connection, newest=None).broken)
+    return " | ".join(prove_inbox(connection).broken)
 
 
 def test_duplicate_stores_no_second_message_and_all_inbox_rows_verify(engine: Engine, shop: str) -> None:
     with engine.connect() as connection:
-        proof = prove_inbox(connection, newest=None)
-        assert (proof.messages, proof.by_secret, proof.unread_rows, proof.broken) == (4, 0, 0, ())
+        proof = prove_inbox(connection)
+        assert (proof.messages, proof.by_secret, proof.broken) == (4, 0, ())
 
 
 @pytest.mark.parametrize(
@@ -111,7 +110,7 @@ def test_interrupted_audit_resumes_where_it_stopped(engine: Engine, shop: str) -
     with engine.connect() as connection:
         with pytest.raises(InterruptedError):
             prove_inbox_in_portions(connection, {}, keep, events=1)
-        whole = prove_inbox(connection, newest=None)
+        whole = prove_inbox(connection)
         [(messages, _)] = proven.values()
         resumed = prove_inbox_in_portions(connection, dict(proven), proven.update, events=1)
     assert resumed == replace(whole, resumed=messages)
@@ -138,7 +137,7 @@ def test_encrypted_request_data_is_deleted_only_after_its_signature_is_verified(
     drop_what_is_sealed(engine)
     with engine.begin() as connection:
         assert connection.execute(sealed).scalar_one() == 0
-        assert prove_inbox(connection, newest=None).broken == ()
+        assert prove_inbox(connection).broken == ()
 
 
 def test_duplicate_event_id_in_one_message_passes_the_audit(engine: Engine, shop: str) -> None:
@@ -150,7 +149,7 @@ def test_duplicate_event_id_in_one_message_passes_the_audit(engine: Engine, shop
     events = [order_paid(shop, order_data(order_id=id_), event_id="twice") for id_ in ("o-7", "o-8")]
     harness.send_orders(*in_one_message(*events))
     with engine.begin() as connection:
-        assert prove_inbox(connection, newest=None).broken == ()
+        assert prove_inbox(connection).broken == ()
     harness.close()
 
 

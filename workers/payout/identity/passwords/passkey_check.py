@@ -54,7 +54,7 @@ def _is_signed(turn: Turn, page: RelyingParty | None, vault: Vault) -> bool:
         return False
     passkey = decrypt_passkey(vault, *attempt.seller_key, turn.passkey)
     if passkey is None:
-        _log_unverifiable(turn, "the stored passkey does not decrypt; run `holdfast audit --full`")
+        _log_unverifiable(turn, "the stored passkey does not decrypt; run `holdfast audit`")
         return False
     return page.is_signed(attempt.sealed, attempt.passkey_signature, passkey)
 

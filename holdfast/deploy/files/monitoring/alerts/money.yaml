@@ -203,7 +203,6 @@ groups:
           summary: 'The data loss check has not run for {{ $value | humanizeDuration }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#data-loss-detection-has-stopped'
 
-      # The full audit covers checks that the short audit omits.
       - alert: HoldfastAuditOld
         expr: max(holdfast_full_audit_age_seconds{installation=""}) > 7 * 86400
         for: 1h

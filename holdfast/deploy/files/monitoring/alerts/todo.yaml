@@ -3,7 +3,7 @@ groups:
   - name: holdfast-todo
     rules:
 
-      # It lasts until an audit passes; after a failed full audit, that must be a full one.
+      # It lasts until an audit passes.
       - alert: HoldfastAuditFailed
         expr: 'max(holdfast_todo_items{kind="failed_audit", installation=""}) > 0'
         for: 0m

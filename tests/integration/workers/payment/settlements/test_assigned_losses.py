@@ -3,16 +3,12 @@
 import itertools
 import random
 from collections import Counter
-from datetime import timedelta
 
 import pytest
 from sqlalchemy import text
 
-from accounting.audit.run import run_audit
 from accounting.errors import CommandFailed
 from tests.integration.accounting.audit.corruptions import violations
-from tests.integration.accounting.audit.marks_of_audits import mark_of_now
-from tests.integration.accounting.retention.retention_support import catch_up
 from tests.integration.workers.payment.settlements.card_support import (
     SIGNS,
     emitted,
@@ -28,7 +24,6 @@ from tests.integration.workers.payment.settlements.card_support import (
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn, missing_deposit
 from tests.workflow_support.events import fresh, order_data, order_paid, refund_requested
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.trace.order_history import trace_order
@@ -282,18 +277,6 @@ def test_repeated_assignment_changes_nothing_and_a_rejected_id_is_reusable(shop)
     assert balances_of_both(shop) == ({"available": 5_400}, {"available": 1_800})
 
 
-def test_assignments_and_short_payments_are_not_booked_until_finalized(shop):
-    order = cart(shop)
-    short = shop.order()
-    with unfinalized(shop.harness.engine, "0090"):
-        assert answers(shop.assign(order, "dp_1", {"s-1": 1})) == [("loss.rejected", "invalid_data")]
-        request(shop, short, 4_000)
-        shop.settle(line("payment", short, 6_000))
-        assert shop.credited(short) == [0]
-    scan(shop)
-    assert shop.credited(short) == [10_000]
-
-
 def test_operators_can_assign_and_withdraw_a_loss_for_the_shop(shop):
     order = cart(shop)
     shop.settle(line("chargeback", order, -4_000))
@@ -355,15 +338,3 @@ def test_audit_finds_a_loss_record_that_was_tampered_with(shop):
             assert violations(connection, check) == []
             connection.execute(text(f"{statement} WHERE shop_id = :shop"), {"shop": shop.id})
             assert violations(connection, check), statement
-
-
-def test_earlier_loss_does_not_make_an_incremental_audit_read_all_events(shop):
-    shop.assign(cart(shop), "dp_1", {"s-1": 3_000})
-    catch_up(shop.harness)
-    with shop.harness.engine.connect() as connection:
-        mark = mark_of_now(connection, reads_again=timedelta())
-        found = {finding.check.name: finding for finding in run_audit(connection, mark=mark)}[
-            "effects_come_from_events"
-        ]
-    assert found.ok is True
-    assert found.of_new is True

@@ -680,10 +680,10 @@ def test_audit_finds_a_report_entry_that_differs_from_its_signed_event(harness, 
     settlement_id = shop.report(changed, line("fee", gross=-5))
     with harness.engine.connect() as connection:
         register_signers(connection)
-        assert prove_inbox(connection, newest=1).broken == ()
+        assert prove_inbox(connection).broken == ()
         statement = f"UPDATE settlement_lines SET {change} WHERE line_id = :line"
         connection.execute(text(statement), {"line": changed["line_id"]})
-        assert prove_inbox(connection, newest=1).broken == (
+        assert prove_inbox(connection).broken == (
             f"settlement line {shop.provider}/{settlement_id}/{changed['line_id']} {fault}",
         )
 
@@ -694,7 +694,7 @@ def test_audit_passes_after_the_modules_other_tests(harness):
     assert audit_findings(harness.engine) == {}
     with harness.engine.connect() as connection:
         register_signers(connection)
-        assert prove_inbox(connection, newest=None).broken == ()
+        assert prove_inbox(connection).broken == ()
 
 
 def test_order_arriving_after_settlement_is_funded_only_if_shop_covers_fee(new_shop):

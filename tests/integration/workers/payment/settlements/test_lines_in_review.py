@@ -270,8 +270,8 @@ def test_audit_reports_a_changed_report_entry_kind_unless_operators_changed_it(s
     settle(shop, decided, forged)(decided, order=order["order_id"], kind="payment")
     with shop.harness.engine.connect() as connection:
         register_signers(connection)
-        assert prove_inbox(connection, newest=None).broken == ()
+        assert prove_inbox(connection).broken == ()
         change = "UPDATE settlement_lines SET kind = 'payment' WHERE line_id = :line"
         connection.execute(text(change), {"line": forged["line_id"]})
-        [fault] = prove_inbox(connection, newest=None).broken
+        [fault] = prove_inbox(connection).broken
     assert fault.endswith(f"{forged['line_id']} differs from its signed event")

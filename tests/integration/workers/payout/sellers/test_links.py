@@ -343,7 +343,7 @@ def test_audit_reports_a_request_that_took_effect_without_a_link(harness, platfo
     harness.send_seller_requests(enrolment(platform, "s-1"), enrolment(platform, "s-2"), unchecked)
     with harness.engine.connect() as connection:
         register_signers(connection)
-        broken = prove_inbox(connection, newest=3).broken
+        broken = prove_inbox(connection).broken
     assert [fault for fault in broken if f"/{shop} " in fault] == [
         f"event /shops/{shop} {unchecked.envelope.id} of the seller page was accepted without a link"
     ]
