@@ -131,7 +131,7 @@ def test_up_finalizes_a_database_of_the_first_release(running, tmp_path, databas
     old = Installation(tmp_path, caller=running.caller | servers)
     try:
         old.up()
-        assert "sim" in old.run_command("bank", "key", "list", "sim")
+        assert " yes " in old.run_command("bank", "key", "list", "sim")
     finally:
         old.down()
     with psycopg.connect(url) as connection:
