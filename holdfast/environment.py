@@ -102,24 +102,16 @@ class Environment:
                 engine.dispose()
 
     @contextmanager
-    def reading(self, *, with_copies: bool = False) -> Iterator[Connection]:
+    def reading(self) -> Iterator[Connection]:
         """Open a read-only snapshot, so that all output is consistent.
-
-        `with_copies` also allows temporary tables, if the server can write; the transaction is rolled back.
 
         Raises:
             CommandFailed: as `engine`.
         """
         with self.engine() as engine, engine.connect() as connection:
-            options = {} if with_copies else {"postgresql_readonly": True}
             connection = connection.execution_options(  # noqa: PLW2901 - the same connection, read only
-                isolation_level="REPEATABLE READ", **options
+                isolation_level="REPEATABLE READ", postgresql_readonly=True
             )
-            if with_copies:
-                with connection.begin() as transaction:
-                    yield connection
-                    transaction.rollback()
-                return
             with connection.begin():
                 yield connection
 

@@ -21,7 +21,7 @@ _FILES_NAMED: Final = 5
 
 class RunRetention(PagedCommand):
     """
-    Run a full audit, delete the rows that earlier runs archived, and archive rows past their retention.
+    Run the audit, delete the rows that earlier runs archived, and archive rows past their retention.
 
     It also overwrites personal data and deletes archive files whose retention has ended. It uses the
     HOLDFAST_RETAIN_ settings and HOLDFAST_ARCHIVE_FOLDER, and is safe to interrupt and repeat.

@@ -7,7 +7,6 @@ but cannot forge a ciphertext that decrypts.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any, Final
 
 from sqlalchemy import Connection, text
@@ -18,11 +17,6 @@ from infra.crypto.witnesses import is_cursor_witnessed, is_witnessed
 from infra.keys.reencryption import ENCRYPTED, OWN_KEYS, EncryptedColumn
 
 _ROWS_AT_ONCE: Final = 1_000
-_WRITTEN_AT: Final = {
-    "destinations": "added_at",
-    "sender_keys": "created_at",
-    "verified_names": "recorded_at",
-}
 # Ciphertexts that erasure overwrites; the check `erasures_are_on_record` covers these rows.
 _MAY_BE_EMPTY: Final = {"destinations": "erased_at IS NOT NULL"}
 
@@ -35,8 +29,8 @@ class Opened:
     broken: tuple[str, ...]
 
 
-def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | None = None) -> Opened:
-    """Check that stored ciphertexts still decrypt and MACs match, optionally only those written `since`.
+def prove_encrypted(connection: Connection, vault: Vault) -> Opened:
+    """Check that stored ciphertexts still decrypt and MACs match.
 
     Holdfast's own keys and webhook secrets are skipped. Memory use is bounded.
     """
@@ -48,7 +42,7 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
         if column is OWN_KEYS or column.table in {"webhook_secrets", "sellers"}:
             continue
         last: Sequence[Any] | None = None
-        while rows := _read(connection, column, since, after=last):
+        while rows := _read(connection, column, after=last):
             for *key, ciphertext in rows:
                 try:
                     vault.decrypt(bytes(ciphertext), column.context(*key))
@@ -56,9 +50,9 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
                     broken.append(f"{column.what} {'/'.join(map(str, key))}: {error}")
             tried += len(rows)
             last = rows[-1][:-1]
-    passwords, exchanged = _verify_passwords(connection, vault, since)
+    passwords, exchanged = _verify_passwords(connection, vault)
     places, moved = _verify_cursors(connection, vault)
-    passkeys, swapped = _verify_passkeys(connection, vault, since)
+    passkeys, swapped = _verify_passkeys(connection, vault)
     return Opened(tried + passwords + places + passkeys, (*broken, *exchanged, *moved, *swapped))
 
 
@@ -72,9 +66,7 @@ def _verify_cursors(connection: Connection, vault: Vault) -> tuple[int, Sequence
     ]
 
 
-def _verify_passwords(
-    connection: Connection, vault: Vault, since: datetime | None
-) -> tuple[int, Sequence[str]]:
+def _verify_passwords(connection: Connection, vault: Vault) -> tuple[int, Sequence[str]]:
     """Check each password hash against its MAC; older releases wrote none."""
     last = ("", "")
     count = 0
@@ -85,10 +77,9 @@ def _verify_passwords(
                    coalesce(password_changed_at > (SELECT signed_since FROM deployment), false) AS needs_one
             FROM sellers
             WHERE (shop_id, seller_id) > (:shop, :seller) AND erased_at IS NULL
-              AND password_changed_at >= coalesce(CAST(:since AS timestamptz), '-infinity')
             ORDER BY shop_id, seller_id LIMIT :limit
         """),
-        {"shop": last[0], "seller": last[1], "since": since, "limit": _ROWS_AT_ONCE},
+        {"shop": last[0], "seller": last[1], "limit": _ROWS_AT_ONCE},
     ).all():
         for row in rows:
             key = row.shop_id, row.seller_id
@@ -103,17 +94,15 @@ def _verify_passwords(
     return count, broken
 
 
-def _verify_passkeys(
-    connection: Connection, vault: Vault, since: datetime | None
-) -> tuple[int, Sequence[str]]:
+def _verify_passkeys(connection: Connection, vault: Vault) -> tuple[int, Sequence[str]]:
     """Check that each passkey is the one that was stored for its seller at its time."""
     query = text("""
         SELECT shop_id, seller_id, passkey_id, passkey_host, passkey_set_at, coalesce(passkey_encrypted, '')
-        FROM sellers WHERE passkey_set_at >= coalesce(CAST(:since AS timestamptz), '-infinity')
+        FROM sellers WHERE passkey_set_at IS NOT NULL
     """).execution_options(yield_per=_ROWS_AT_ONCE)
     count = 0
     broken: list[str] = []
-    rows = connection.execute(query, {"since": since})
+    rows = connection.execute(query)
     for shop_id, seller_id, credential_id, host, set_at, encrypted in rows:
         count += 1
         stored = StoredPasskey(credential_id=credential_id, host=host, set_at=set_at, encrypted=encrypted)
@@ -123,9 +112,9 @@ def _verify_passkeys(
 
 
 def _read(
-    connection: Connection, column: EncryptedColumn, since: datetime | None, *, after: Sequence[Any] | None
+    connection: Connection, column: EncryptedColumn, *, after: Sequence[Any] | None
 ) -> list[Sequence[Any]]:
-    values: dict[str, object] = {"since": since, "limit": _ROWS_AT_ONCE}
+    values: dict[str, object] = {"limit": _ROWS_AT_ONCE}
     beyond = ""
     if after is not None:
         values |= {f"after_{name}": value for (name, _), value in zip(column.key, after, strict=True)}
@@ -137,7 +126,6 @@ def _read(
                 SELECT {column.key_names}, {column.column} FROM {column.table}
                 WHERE {column.column} IS NOT NULL {beyond}
                   AND NOT ({column.column} = '' AND {_MAY_BE_EMPTY.get(column.table, "false")})
-                  AND {_WRITTEN_AT[column.table]} >= coalesce(CAST(:since AS timestamptz), '-infinity')
                 ORDER BY {column.key_names} LIMIT :limit
             """),
             values,
