@@ -448,7 +448,6 @@ print_remaining_work() {
     mapfile -t operators < <(list_operators)
     shops=$(sql holdfast -c "SELECT shop_id FROM shops ORDER BY shop_id")
     since=$(recall since)
-    local as_operator="sudo -iu ${operators[0]}"
     cat <<END
 
 The database is restored to $(recall restored_to). The restore has paused releases and payouts.
@@ -460,23 +459,24 @@ END
 - Send each shop its events again, and have it resend its own since that time:
 END
     for shop in $shops; do
-        echo "    $as_operator holdfast events replay --shop $shop --since $since"
+        echo "    holdfast events replay --shop $shop --since $since  # ${operators[0]}"
     done
     cat <<END
 - Have operators repeat their lost actions, first revocations and pauses. Then resume releases:
-    $as_operator holdfast releases resume --why "shops have resent their events"
+    holdfast releases resume --why "shops have resent their events"  # ${operators[0]}
 - Repeat sellers' requests, and import each payout that the report lists:
     set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
     holdfast recover report
 - Once the statements cover the old machine's last day, and both operators agree, end the loss and resume payouts:
     holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
-    holdfast audit --full && $as_operator holdfast payouts resume --why "all transfers are known"
+    holdfast audit --full
+    holdfast payouts resume --why "all transfers are known"  # ${operators[0]}, if the audit passes
 - Repeat lost erasures, and run holdfast doctor.
 END
     if [ ! -e "$settings_file" ]; then
         echo "- This installation has no alerts. To get them, see \"One machine\" in docs/operate/upgrade.md."
     fi
     echo
-    echo "Operators type their commands in their own logins, without \`$as_operator\`: nobody may type both sides of an approval."
+    echo "A command that is marked with an operator's name is typed in that operator's own login: nobody may type both sides of an approval."
     echo "A command that needs approval prints the one with which another operator approves it."
 }
