@@ -27,6 +27,7 @@ def bank(engine, tmp_path):
     bank.configure()
     yield bank
     bank.kept.close()
+    bank.execute("UPDATE deployment SET disputes_direct_since = NULL")
 
 
 @pytest.fixture

@@ -43,10 +43,15 @@ def start_again(bank, form):
     bank.configure(f'book_by = "{form}"')
 
 
-def send(bank, form, ranges, history=HISTORY):
+def downloads(form, ranges, history=HISTORY):
     for number, (first, last) in enumerate(ranges):
         # No two downloads have the same bytes.
-        bank.send(export(history, december(first), december(last), form) + b"\n" * number)
+        yield export(history, december(first), december(last), form) + b"\n" * number
+
+
+def send(bank, form, ranges, history=HISTORY):
+    for download in downloads(form, ranges, history):
+        bank.send(download)
 
 
 def breaks(bank):

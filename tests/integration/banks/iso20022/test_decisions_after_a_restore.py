@@ -4,22 +4,21 @@ from datetime import date
 
 from banks.iso20022.payments import file_store
 from banks.iso20022.statements import decision_store
+from tests.integration.banks.iso20022.earlier_releases import read_as_release
 from tests.integration.banks.iso20022.exported_ranges import breaks, start_again
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.exports import Booking, export
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import written
 
 
-def test_batch_debit_with_a_cancelled_payment_stays_unmatched_before_finalization(bank):
-    """Until `migrate --finalize`, the debit is published with kind `other`, as in version 0.11."""
+def test_batch_debit_with_a_cancelled_payment_stays_unmatched_in_a_file_of_release_0_11(bank):
+    """That release published the debit with kind `other`."""
     file = written(bank, "w-1", "w-2", "w-3")
     debit = iso.Entry("20.00", "DBIT", code="PMNT/ICDT/ESCT", batch=file, servicer_reference="B-1")
-    with unfinalized(bank.engine, "0148"):
-        bank.receive("status.xml", iso.status_report(file, payments=[("w-1", "RJCT"), ("w-2", "RVNM")]))
-        with bank.engine.begin() as connection:
-            file_store.cancel_payments(connection, file, ["w-2"])
-        bank.receive("statement.xml", iso.statement([debit], "20.00", "0.00"))
+    bank.receive("status.xml", iso.status_report(file, payments=[("w-1", "RJCT"), ("w-2", "RVNM")]))
+    with bank.engine.begin() as connection:
+        file_store.cancel_payments(connection, file, ["w-2"])
+    read_as_release(bank, "0.11", iso.statement([debit], "20.00", "0.00"))
     assert [(line["amount"], line["kind"]) for line in bank.emitted()] == [(2_000, "other")]
 
 

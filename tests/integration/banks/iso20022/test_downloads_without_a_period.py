@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.banks.iso20022.connector_process import environment, running
+from tests.integration.banks.iso20022.earlier_releases import read_as_release
 from tests.integration.banks.iso20022.exported_ranges import breaks
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.statement_files import balance, block, camt053, entry, mt940, tx
 
 __all__ = ["environment", "running"]
@@ -87,8 +87,7 @@ def test_files_read_by_version_0_7_publish_same_entries_after_restore(bank):
     Version 0.7 published the overlapping entries twice. Those duplicates must keep their ids,
     because Holdfast has stored them and operators may have acted on them.
     """
-    with unfinalized(bank.engine, "0125"):
-        bank.send(download(1, 10), download(1, 18))
+    read_as_release(bank, "0.7", download(1, 10), download(1, 18))
     before = bank.emitted(), bank.closed()
     assert len(before[0]) == 6 + 7
     bank.forget_everything()
@@ -99,8 +98,7 @@ def test_files_read_by_version_0_7_publish_same_entries_after_restore(bank):
 
 @pytest.mark.parametrize(("old", "new"), [((1, 10), (4, 18)), ((1, 18), (1, 4))], ids=str)
 def test_download_overlapping_one_read_by_version_0_7_books_each_entry_once(bank, old, new):
-    with unfinalized(bank.engine, "0125"):
-        bank.send(download(*old))
+    read_as_release(bank, "0.7", download(*old))
     bank.send(download(*new))
     assert amounts(bank) == ALL
     assert {"gap", "overlap"}.isdisjoint(bank.breaks())

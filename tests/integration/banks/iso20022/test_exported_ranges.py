@@ -5,19 +5,20 @@ from itertools import permutations
 
 import pytest
 
+from tests.integration.banks.iso20022.earlier_releases import read_as_release
 from tests.integration.banks.iso20022.exported_ranges import (
     HISTORY,
     RANGES,
     breaks,
     check_books,
     december,
+    downloads,
     events,
     send,
     start_again,
     with_bank_ids,
 )
 from tests.workflow_support.exports import FORMATS, Booking, export
-from tests.workflow_support.harness import unfinalized
 
 
 @pytest.mark.parametrize("form", FORMATS)
@@ -119,8 +120,7 @@ def test_exports_give_the_same_events_after_a_restore(bank, form, case):
 @pytest.mark.parametrize("form", FORMATS)
 def test_exports_read_by_version_0_11_publish_same_events_after_restore(bank, form):
     start_again(bank, form)
-    with unfinalized(bank.engine, "0148"):
-        send(bank, form, [(7, 7), (7, 9), (10, 10), (10, 15)])
+    read_as_release(bank, "0.11", *downloads(form, [(7, 7), (7, 9), (10, 10), (10, 15)]))
     before = events(bank)
     periods = [(data["from"], data["to"]) for _, data in before if "closing" in data]
     assert periods == [

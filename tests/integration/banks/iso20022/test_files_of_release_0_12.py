@@ -27,7 +27,7 @@ def published(bank):
 
 
 def read_before_finalization(bank):
-    with unfinalized(bank.engine, "0151"):
+    with unfinalized(bank.engine, "0154"):
         for name, content in FILES.items():
             bank.receive(name, content)
 

@@ -5,9 +5,9 @@ from itertools import count
 import pytest
 
 from accounting.audit.invariants.signed_content import CHECKS
+from tests.integration.banks.iso20022.earlier_releases import list_of, read_as_release
 from tests.workflow_support.cards import audit_findings
 from tests.workflow_support.events import an_event, bank_credited, fresh
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import publish
 from tests.workflow_support.shops import HandlerShop
 from tests.workflow_support.statement_files import block, camt053, camt054, entry, mt940, statement, tag, tx
@@ -147,34 +147,31 @@ def with_bai_codes(opening, closing, *entries, id_="S-1"):
 
 
 @pytest.mark.parametrize("is_restored_at_once", [False, True])
-@pytest.mark.parametrize("oldest_code", ["0115", "0122"])
+@pytest.mark.parametrize("release", ["0.5", "0.6"])
 def test_files_read_by_earlier_versions_publish_the_same_entries_after_a_restore(
-    bank, oldest_code, is_restored_at_once
+    bank, release, is_restored_at_once
 ):
     both = tx(text="two", more=tag(CREDITOR, RF) + tag(CREDITOR, "RF3442"))
     files = [
         with_bai_codes("0", "25", entry("25.00", both)),
         statement("25", "26", entry("1.00", both), id_="2"),
     ]
-    with unfinalized(bank.engine, oldest_code):
-        bank.send(*files)
+    read_as_release(bank, release, *files)
     assert {("other_references" in line, line["text"] == "two") for line in bank.emitted()} == {
-        (False, oldest_code == "0115")
+        (False, release == "0.5")
     }
-    (bank.profile.folders.kept / ".read-by-0.5.json").unlink(missing_ok=True)
-    final_at = "now()" if oldest_code == "0115" else "now() - interval '1 day'"
-    bank.execute(f"UPDATE deployment SET disputes_direct_since = {final_at}")
-    try:
-        bank.configure()
-        if not is_restored_at_once:
-            bank.send(with_bai_codes("26", "28", entry("2.00", both), id_="3"))
-            assert bank.emitted()[-1]["other_references"] == ["RF3442", RF]
-        before = bank.emitted(), bank.closed()
-        assert sorted(before[1]) == [(2500, 2600), (2600, 2800)][: 2 - is_restored_at_once]
-        bank.forget_everything()
-        bank.configure()
-        bank.reader.start()
-        assert (bank.emitted(), bank.closed()) == before
-        assert bank.send(files[0] + b"\n").startswith("0 lines booked")
-    finally:
-        bank.execute("UPDATE deployment SET disputes_direct_since = NULL")
+    if release == "0.6":
+        # Release 0.6.0 wrote no list for its predecessor.
+        list_of(bank, "0.5").unlink()
+        bank.execute("UPDATE deployment SET disputes_direct_since = now() - interval '1 day'")
+    bank.configure()
+    if not is_restored_at_once:
+        bank.send(with_bai_codes("26", "28", entry("2.00", both), id_="3"))
+        assert bank.emitted()[-1]["other_references"] == ["RF3442", RF]
+    before = bank.emitted(), bank.closed()
+    assert sorted(before[1]) == [(2500, 2600), (2600, 2800)][: 2 - is_restored_at_once]
+    bank.forget_everything()
+    bank.configure()
+    bank.reader.start()
+    assert (bank.emitted(), bank.closed()) == before
+    assert bank.send(files[0] + b"\n").startswith("0 lines booked")

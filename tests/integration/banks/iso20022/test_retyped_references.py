@@ -1,24 +1,17 @@
 """Improved reference matching changes no entry that is already booked."""
 
-from banks.iso20022.formats.references import ReferenceFinder
-from banks.iso20022.statements import decisions
-from tests.workflow_support.harness import unfinalized
+from tests.integration.banks.iso20022.earlier_releases import read_as_release
 from tests.workflow_support.statement_files import mt940
 
 CREDIT = ":61:2612181218C25,00NTRFNONREF"
 FILE = mt940("0", "50", CREDIT, ":86:ACME 100001", CREDIT, ":86:166?20SVWZ+ACME-100002?2122.12.2026")
 
 
-def test_files_read_by_version_0_4_keep_entries_when_resent_or_restored(bank, monkeypatch):
-    with monkeypatch.context() as released, unfinalized(bank.engine, "0090"):
-        released.setattr(
-            decisions, "ReferenceFinder", lambda given, **_: ReferenceFinder(given, is_exact=True)
-        )
-        bank.configure('book_by = "mt940"')
-        bank.send(FILE)
+def test_files_read_by_version_0_4_keep_entries_when_resent_or_restored(bank):
+    bank.configure('book_by = "mt940"')
+    read_as_release(bank, "0.4", FILE)
     before = bank.emitted()
     assert bank.booked() == [(2500, "ACME 100001"), (2500, "ACME-10000222.12.2026")]
-    (bank.profile.folders.kept / ".read-by-0.4.json").unlink()
     bank.configure('book_by = "mt940"\nignore_separators = true')
 
     assert bank.send(FILE + b"\n").startswith("0 lines booked")

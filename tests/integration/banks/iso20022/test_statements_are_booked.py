@@ -12,8 +12,8 @@ from banks.iso20022.book import reencrypt_payers
 from banks.iso20022.payments import store
 from banks.iso20022.statements.feed import JournalFeed
 from infra.crypto.encryption import Vault
+from tests.integration.banks.iso20022.earlier_releases import read_as_release
 from tests.integration.banks.iso20022.release_0_2 import FILES, NTRY_REF
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_files import BUYERS, OURS
 from tests.workflow_support.statement_files import (
     OTHER_BUYER,
@@ -62,11 +62,10 @@ def test_a_credit_with_two_references_shows_both_and_is_booked_once(bank, text):
     assert (line["bank_reference"], line["text"]) == ("", f"{text} | also quoted: {B}, {C}")
 
 
-def test_credit_with_two_references_keeps_original_text_until_upgrade_is_finalized(bank):
+def test_credit_with_two_references_keeps_the_text_that_release_0_5_booked(bank):
     both = "".join(tag("RmtInf/Strd/CdtrRefInf/Ref", reference) for reference in (B, C))
     booked = entry("25.00", tx("25.00", "two orders", more=both), more=NTRY_REF)
-    with unfinalized(bank.engine, "0115"):
-        bank.send(statement("0", "25", booked))
+    read_as_release(bank, "0.5", statement("0", "25", booked))
     bank.send(statement("0", "25", booked, id_="again"))
     assert [line["text"] for line in bank.emitted()] == ["two orders"]
 
