@@ -181,8 +181,7 @@ def _take_over(engine: Engine, lock: ConnectorLock, profile: Profile) -> KeptFil
     if problem is not None:
         raise CannotStart(problem)
     lock.hold()
-    with engine.begin() as connection:
-        check_start_by_hand(connection, profile)
+    check_start_by_hand(profile)
     return KeptFiles(profile.folders.kept)
 
 

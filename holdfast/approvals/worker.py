@@ -30,7 +30,7 @@ from workers.runtime.process import await_deployment
 
 log = structlog.get_logger(__name__)
 
-# Commands notify this process. Polling finds the requests of earlier releases, which do not.
+# Commands notify this process. Polling retries the requests that wait for another process.
 _POLL_SECONDS: Final = 1.0
 _STOP_SECONDS: Final = 0.2
 _AFTER_ERROR_SECONDS: Final = 0.1

@@ -17,7 +17,6 @@ from starlette.responses import Response
 from holdfast.gateway.responses import json_response
 from holdfast.sellers import store
 from holdfast.sellers.views import Document, Visit, describe_balances, describe_payouts, describe_schedules
-from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd, Verification
 from workers.payout.identity.destinations.store import DestinationStatus, list_destination_statuses
 from workers.payout.identity.passwords.decisions import is_locked, may_enrol_again
@@ -165,18 +164,17 @@ def _about_lost_access(
     visit: Visit, enrolment: store.Enrolment, request: StoredResetRequest | None
 ) -> Iterator[Notice]:
     now = visit.now
-    reset = Step.FORGOT if Gate.PROMISES.is_open(visit.connection) else Step.SHOP
     if request is not None and max(enrolment.password_changed_at, now - _REPORTED_FOR) < request.requested_at:
         if request.is_declined:
             yield Notice(NoticeCause.RESET_DECLINED, Step.SHOP)
         elif request.ended_at is None:
-            yield Notice(NoticeCause.RESET_UNANSWERED, reset)
+            yield Notice(NoticeCause.RESET_UNANSWERED, Step.FORGOT)
     if enrolment.password_reset_until is not None:
-        yield Notice(NoticeCause.RESET_LAPSED, reset)
+        yield Notice(NoticeCause.RESET_LAPSED, Step.FORGOT)
     elif enrolment.locked_by_failures:
-        yield Notice(NoticeCause.LOCKED_FOR_GOOD, reset)
+        yield Notice(NoticeCause.LOCKED_FOR_GOOD, Step.FORGOT)
     elif is_locked(locked_until=enrolment.locked_until, locked_by_failures=False, now=now):
-        yield Notice(NoticeCause.LOCKED, reset, {"until": enrolment.locked_until})
+        yield Notice(NoticeCause.LOCKED, Step.FORGOT, {"until": enrolment.locked_until})
 
 
 def _about_payouts(visit: Visit, usable: Sequence[DestinationStatus]) -> Iterator[Notice]:

@@ -24,7 +24,6 @@ from holdfast.sellers.requests import disclosed
 from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
 from infra.keys.own import find_own_public_keys
-from infra.postgres.deployment import Gate
 from ledger.states import HoldState
 from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
@@ -190,7 +189,6 @@ def _describe_password(visit: Visit, enrolment: store.Enrolment) -> Document:
         "is_reset": is_reset,
         "is_reset_lapsed": enrolment.password_reset_until is not None and not is_reset,
         "is_reset_requested": request is not None and request.is_open(now),
-        "may_request_reset": Gate.PROMISES.is_open(visit.connection),
     }
 
 

@@ -8,7 +8,6 @@ from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
 from accounting.errors import unknown
-from infra.postgres.deployment import Gate
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
 from workers.shops import store
@@ -80,7 +79,6 @@ class CloseShop(Command):
     def execute(self, context: Context) -> Result:
         work = context.work
         shop = self.shop
-        context.require_finalized(Gate.EXPOSURE_LIMITS, "refuse the withdrawals of a closing shop")
         before = store.change_state(work.connection, shop, "closing")
         if before is None:
             raise unknown("shop", shop)

@@ -9,7 +9,6 @@ from sqlalchemy import Connection
 
 from banks.iso20022.payments import gate_store, store
 from banks.iso20022.transport.kept_files import Cancellation, KeptFiles
-from infra.postgres.deployment import Gate
 
 log = structlog.get_logger(__name__)
 
@@ -19,8 +18,7 @@ def cancel_payments(connection: Connection, kept: KeptFiles) -> None:
 
     Every kept file must have been imported in this transaction, so that a payment in no file was never sent.
     """
-    # An earlier release does not read the records, and would send a revived payment.
-    reasons = gate_store.find_to_cancel(connection) if Gate.PROMISES.is_open(connection) else {}
+    reasons = gate_store.find_to_cancel(connection)
     if reasons:
         new = [
             Cancellation(

@@ -9,7 +9,6 @@ from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.routing import Routing, renew_routing
 from banks.iso20022.payments.store import write_reach
 from banks.iso20022.profile import Profile
-from infra.postgres.deployment import Gate
 
 
 def record_reach(
@@ -18,8 +17,7 @@ def record_reach(
     """Record which accounts the connector can pay, for the seller page and for enrolments."""
     reach = describe_reach(profile)
     routing = renew_routing(find_routing(connection), profile, polled_at=polled_at, now=now)
-    # An older worker would accept an account that a replay then refused.
-    if reach and routing and Gate.RELEASE_0_10.is_open(connection):
+    if reach and routing:
         reach["routing"] = routing.model_dump(mode="json", exclude_defaults=True)
     write_reach(connection, reach)
 

@@ -68,7 +68,7 @@ def has_open_data_loss(connection: Connection) -> bool:
 
 def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
     """Return this archive's files whose upload has not ended, or that operators have resolved."""
-    # An earlier release sets only `stage`, and does so for any file whose temporary name is absent.
+    # Early releases set only `stage`, and did so for any file whose temporary name was absent.
     rows = connection.execute(
         text(f"""
             SELECT {_NAMING}, stage, upload_stage, upload_step, resolution, is_resolved_in_out, renews_day,

@@ -391,7 +391,7 @@ def route_columns(
         return {"state": "rejected", "reason": route.reason, "instant": False, **unset}
     payee = route.payee
     address = payee.address.model_dump() if payee.address else None
-    # Earlier releases read two values. No destination has an account type while one of them may run.
+    # Without an account type there are two values, as in the transfers that early releases stored.
     location = json.dumps([payee.country, address, *filter(None, [payee.account_type])])
     return {
         "state": "pending",
@@ -404,7 +404,7 @@ def route_columns(
 
 
 def seal_payee(vault: Vault, end_to_end_id: str, payee: Payee, text: str) -> bytes:
-    """Encrypt a payee and remittance text, without the address so that earlier releases can read it."""
+    """Encrypt a payee and remittance text. The address is stored apart, in `payee_location`."""
     content = json.dumps([payee.name, payee.account, payee.bank_code, text])
     return vault.encrypt(content.encode(), f"connector transfer {end_to_end_id}")
 

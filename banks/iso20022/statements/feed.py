@@ -9,7 +9,6 @@ from sqlalchemy import Connection, Engine, text
 from banks.amounts import booked_at
 from banks.publishing import BankEvent
 from banks.settlements import store as settlement_store
-from infra.postgres.deployment import Gate
 from schemas.bank_statement_closed import BankStatementClosed
 from schemas.envelope import MAX_BATCH_EVENTS
 from schemas.fields import format_rfc3339
@@ -92,7 +91,7 @@ def _settled(connection: Connection, limit: int) -> list[BankEvent]:
 def _closed(connection: Connection) -> list[BankEvent]:
     """Return events for the statements whose lines are complete and published, oldest first."""
     rows = connection.execute(
-        text(f"""
+        text("""
             SELECT s.*, told.credits, told.debits, told.lines
             FROM connector.statements AS s
             CROSS JOIN LATERAL (
@@ -102,7 +101,7 @@ def _closed(connection: Connection) -> list[BankEvent]:
                 FROM connector.lines AS l
                 WHERE (l.account, l.statement_id) = (s.account, s.statement_id)
             ) AS told
-            WHERE {Gate.STATEMENT_BALANCES.sql} AND s.told_at IS NULL AND NOT s.awaits_pages
+            WHERE s.told_at IS NULL AND NOT s.awaits_pages
                 AND s.opening_minor IS NOT NULL AND s.closing_minor IS NOT NULL
                 AND told.credits - told.debits = s.net_minor
             ORDER BY s.last_day, s.page, s.read_at LIMIT :limit

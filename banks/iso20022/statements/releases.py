@@ -54,17 +54,19 @@ class EarlierFiles:
             self._load(release, partial(_list, folders.done))
 
     def find_releases(self, connection: Connection, path: Path, name: str) -> set[str]:
-        """Return the earlier release by whose rules a file is read, if any, and all that followed it."""
-        # These rules apply to every file until the next release's upgrade is final.
-        for release, gate, find in (
-            ("0.5", Gate.RELEASE_0_6, partial(self._read_before_0_6, connection, path, name)),
-            ("0.6", Gate.RELEASE_0_7, partial(self._read_so_far, path, name)),
-            ("0.7", Gate.RELEASE_0_8, partial(self._read_so_far, path, name)),
-            ("0.11", Gate.RELEASE_0_12, partial(self._read_so_far, path, name)),
-            ("0.12", Gate.RELEASE_0_13, partial(self._read_so_far, path, name)),
-        ):
-            if release not in self._sizes and (self._note(release).exists() or gate.is_open(connection)):
-                self._load(release, find)
+        """
+        Return the earlier release by whose rules a file is read, if any, and all that followed it.
+
+        This writes the lists that are missing, because `migrate --finalize` does not. A release lists its
+        predecessor's files before it reads one itself, so a missing list has all files that were read so far.
+        """
+        read_so_far = partial(self._read_so_far, path, name)
+        self._load("0.5", partial(self._read_before_0_6, connection, path, name))
+        for release in ("0.6", "0.7", "0.11"):
+            self._load(release, read_so_far)
+        # The rules of 0.12 apply to every file until the upgrade from it is final.
+        if self._note("0.12").exists() or Gate.RELEASE_0_13.is_open(connection):
+            self._load("0.12", read_so_far)
         size = path.stat().st_size
         for position, release in enumerate(_RELEASES):
             if release not in self._sizes or self._sizes[release].get(name) == size:
@@ -75,6 +77,8 @@ class EarlierFiles:
         return self._folders.kept / f".read-by-{release}.json"
 
     def _load(self, release: str, find: Callable[[], _Files]) -> None:
+        if release in self._sizes:
+            return
         note = self._note(release)
         if note.exists():
             self._sizes[release] = json.loads(note.read_bytes())

@@ -29,7 +29,6 @@ from workers.payment.statement_entries.operating_accounts import (
     explain_waiting,
 )
 from workers.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
-from workers.shops.collection.commands import require_attribution
 from workers.shops.collection.store import find_collection_account, lock_ownership
 
 # SEPA's limit.
@@ -146,7 +145,6 @@ class AddBankAccount(_AccountCommand):
         connection = context.connection
         lock_ownership(connection)
         context.require_bank(self.bank)
-        require_attribution(context)
         known = store.lock_bank_account(connection, self.bank, self.key)
         opening_minor = None if self.opening is None else self.opening.minor
         given = {

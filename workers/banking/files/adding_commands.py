@@ -18,7 +18,6 @@ from banks.iso20022.added import store
 from banks.iso20022.added.members import EXPORT_LESS, MAX_BYTES, plain_name
 from banks.iso20022.added.preview import PATIENCE_SECONDS, MemberPreview, Totals, describe_other_account
 from banks.iso20022.added.store import AddedFile
-from infra.postgres.deployment import Gate
 from workers.banking.files.dry_runs import read_dry_run, request_dry_run
 
 _ADD_AGAIN: Final = "nothing is booked: add the file again"
@@ -55,7 +54,6 @@ class AddBankFiles(Command):
 
     def prepare(self, session: CommandSession) -> None:
         with session.transaction() as context:
-            context.require_finalized(Gate.RELEASE_0_12, "would not read an added file")
             proposed_at = context.now if session.request is None else session.request.proposed_at
             added_at = proposed_at if context.is_production else None
         request_dry_run(session, self.upload, added_at=added_at)

@@ -23,7 +23,6 @@ from banks.iso20022.payments.fitting_debits import mark_debits_checked
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
-from infra.postgres.deployment import Gate
 from schemas.fields import format_rfc3339
 from workers.banking.files.safeguards import (
     QUIET_DAYS,
@@ -117,7 +116,6 @@ class CancelHeldPayments(Command):
         payments = self._lock_payments(context)
         warnings = [require_no_debit(connection, name, file, payments), _warn_of_downloads(context, name)]
         if accepted := [payment["end_to_end_id"] for payment in payments if payment["hold_reason"] is None]:
-            context.require_finalized(Gate.RELEASE_0_12, "would not book a later debit of such a payment")
             if obstacle := find_obstacle_to_lapse(connection, name, file, context.now):
                 raise CommandFailed(f"{accepted[0]} is not a held payment, and {obstacle}")
             if not find_paying_calendar(connection).every_business_day:
@@ -287,11 +285,6 @@ class ResolveBankFile(Command):
         mark_debits_checked(context.connection, name)
         warnings = [require_no_debit(context.connection, name, file, payments)]
         warnings.append(_warn_of_downloads(context, name))
-        if self.outcome is Resolution.CANCEL and not Gate.RELEASE_0_12.is_open(context.connection):
-            warnings.append(
-                f"a connector of the previous release leaves {name} in the folder `out`: until the upgrade is"
-                " finalized, delete it there yourself"
-            )
         if file.left_out_at is not None and context.now - file.left_out_at < timedelta(days=1):
             warnings.append(
                 f"{name} left the folder `out` only at {moment(file.left_out_at)} UTC, and may still be on"
@@ -315,7 +308,6 @@ class DiscardBankFile(Command):
     file: FileArgument
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.PROMISES, "would upload a discarded file")
         if completeness_store.find_unproven_losses(context.connection):
             raise CommandFailed(
                 f"the bank may have {self.file}: payments are in doubt after a data loss;"

@@ -22,7 +22,6 @@ from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fittin
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store, reading_store
 from banks.iso20022.statements.decisions import OurTransfer
-from infra.postgres.deployment import Gate
 from ledger.names import is_same_person
 from workers.banking.files.commands import FileArgument
 from workers.banking.files.debit_store import find_debits_in_suspense
@@ -69,7 +68,6 @@ class MatchFile(Command):
         return []
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.RELEASE_0_12, "cannot assign a debit to a payment file")
         connection = context.connection
         debit = lock_debit(context, self.bank, self.line)
         transfers = self._choose_payments(connection, debit)

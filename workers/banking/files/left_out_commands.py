@@ -20,7 +20,6 @@ from banks.iso20022.payments import file_store
 from banks.iso20022.payments.file_store import FilePayment, SentFile
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit
 from banks.iso20022.payments.left_out import choose_by_amount, may_be_another_choice, pair_debits
-from infra.postgres.deployment import Gate
 from workers.banking.files.commands import FileArgument, fail_payments
 from workers.banking.files.debit_commands import lock_debit, queue_assignment
 from workers.banking.files.debit_store import find_bank_of_debit, find_debits_of_account
@@ -93,7 +92,6 @@ class FailLeftOutPayments(Command):
         return facts + [(WARNING, warning) for warning in division.warnings]
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.RELEASE_0_12, "would not book a later debit of such a payment")
         connection = context.connection
         name = self.file
         file = self._require_sent(file_store.lock_sent_file(connection, name))

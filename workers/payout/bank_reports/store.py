@@ -11,7 +11,6 @@ from sqlalchemy import Connection, text
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.crypto.encryption import Vault
 from infra.crypto.witnesses import is_cursor_witnessed, witness_cursor
-from infra.postgres.deployment import Gate
 from ledger.ids import derive_id, refund_part_id
 from ledger.postings import PostingKind
 from workers.payout.refunds.store import RefundAttempt, find_attempts
@@ -178,20 +177,14 @@ def read_cursor(connection: Connection, vault: Vault) -> int:
     Return the cursor position.
 
     If the position does not match its MAC, the list is read from the start; returns that are already
-    booked are recognised. Until `migrate --finalize`, a previous release may have written the position, so no
-    error is logged.
+    booked are recognised.
     """
     row = connection.execute(
-        text(
-            f"SELECT position, witness, {Gate.CURSOR_MACS.sql} AS checks_mac"
-            " FROM bank_cursors WHERE feed = :feed"
-        ),
-        {"feed": _FEED},
+        text("SELECT position, witness FROM bank_cursors WHERE feed = :feed"), {"feed": _FEED}
     ).one_or_none()
     if row is None or is_cursor_witnessed(vault, _FEED, row.position, row.witness):
         return 0 if row is None else int(row.position)
-    if row.checks_mac:
-        log.error("returns_read_anew", moved_to=row.position)
+    log.error("returns_read_anew", moved_to=row.position)
     connection.execute(
         text("""
             UPDATE bank_cursors SET position = :position, witness = :witness

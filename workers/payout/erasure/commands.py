@@ -10,7 +10,6 @@ from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from accounting.journal.balances import read_seller_balances
-from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerErased
@@ -56,7 +55,6 @@ class EraseSeller(Command):
         key = (self.shop, self.seller)
         who = f"seller {self.seller} of {self.shop}"
         context.require_shop(self.shop)
-        context.require_finalized(Gate.SELLER_FEATURES, "know no erased sellers")
         if find_seller(work.connection, *key) is None:
             raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")
         before = lock_sellers(work.connection, [key]).get(key)

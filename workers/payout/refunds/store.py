@@ -25,7 +25,6 @@ from accounting.journal.debts import over_netted_sql, taken_off_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import has_key_sql, lookup_sql
 from infra.postgres.tables import postings, refund_parts, refunds
 from ledger.accounts import NO_SELLER
@@ -354,7 +353,7 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
                 FROM refunds AS r
                 CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = r.payment_id LIMIT 1) AS p
                 WHERE r.refund_key = ANY(CAST(:keys AS uuid[])) AND {is_unsent_refund_sql("r")}
-                  AND {is_funded_sql("p")} AND {Gate.CREDIT_RETURNS.sql}
+                  AND {is_funded_sql("p")}
                   AND (p.short_minor > 0
                        OR r.attempt > 0
                           AND EXISTS (SELECT FROM credit_returns AS b WHERE b.refund_key = r.refund_key)

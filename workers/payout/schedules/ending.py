@@ -1,19 +1,14 @@
 """End schedules inside the transaction that makes it necessary, and notify their shops."""
 
 from collections.abc import Iterable, Mapping
-from typing import Final
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerScheduleEnded
 from workers.business_keys import SellerKey
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import ScheduleKey, ended_event_id
-
-# Workers from before `Gate.PROMISES` cannot read a schedule that ended for one of these reasons.
-_NEWER_REASONS: Final = frozenset({ScheduleEnd.PAYOUT_REJECTED, ScheduleEnd.DESTINATION_CLOSED})
 
 
 def end_schedules(
@@ -58,8 +53,6 @@ def end_by_key(work: UnitOfWork, reasons: Mapping[ScheduleKey, ScheduleEnd]) -> 
 
 def _end(work: UnitOfWork, keys: Iterable[ScheduleKey], reason: ScheduleEnd) -> None:
     ended = list(keys)
-    if reason in _NEWER_REASONS and not Gate.PROMISES.is_open(work.connection):
-        reason = ScheduleEnd.PAYOUT_FAILED
     store.mark_ended(work.connection, ended, reason, now=work.now)
     for key in ended:
         work.emit(

@@ -16,7 +16,6 @@ from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
-from infra.postgres.deployment import Gate
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
@@ -45,7 +44,7 @@ class FreezeSeller(Command):
     enough, and this works even if the `approvals` process is down.
     """
 
-    # Not `STOP`: `approvals` must still execute a freeze that an earlier release submitted.
+    # Not `STOP`: `approvals` executes the stored requests for a freeze that earlier releases made.
     policy = Policy("seller freeze", Approval.ONE, area=Area.SENDERS, remark=", at once")
     example = "acme s-1 --reason review --why 'ticket 4711'"
     form = Form(
@@ -61,9 +60,9 @@ class FreezeSeller(Command):
     silent: Annotated[bool, Option(help="Do not notify the shop.")] = False
 
     def execute_directly(self, context: Context) -> Result:
-        work = self._begin(context)
+        context.require_shop(self.shop)
         is_new = freeze_store.freeze_directly(
-            work.connection,
+            context.connection,
             self.shop,
             self.seller,
             reason=self.reason,
@@ -74,21 +73,14 @@ class FreezeSeller(Command):
         return self._result(context, is_new=is_new)
 
     def execute(self, context: Context) -> Result:
-        work = self._begin(context)
-        freeze = freeze_seller(work, self.shop, self.seller, reason=self.reason, is_silent=self.silent)
+        context.require_shop(self.shop)
+        freeze = freeze_seller(
+            context.work, self.shop, self.seller, reason=self.reason, is_silent=self.silent
+        )
         if freeze is not None:
             details = {"freeze_id": freeze.freeze_id, "reason": self.reason, "silent": self.silent}
             context.record("seller_frozen", f"{self.shop}/{self.seller}", details)
         return self._result(context, is_new=freeze is not None)
-
-    def _begin(self, context: Context) -> UnitOfWork:
-        context.require_shop(self.shop)
-        context.require_finalized(
-            Gate.FREEZES,
-            f"would pay frozen sellers (`holdfast payouts pause --shop {self.shop} --why upgrade` stops all"
-            " of the shop's payouts meanwhile)",
-        )
-        return context.work
 
     def _result(self, context: Context, *, is_new: bool) -> Result:
         result = Result(
@@ -169,11 +161,6 @@ class RemoveDestination(Command):
         work = context.work
         key = (self.shop, self.seller, self.destination)
         context.require_shop(self.shop)
-        context.require_finalized(
-            Gate.DESTINATION_REMOVALS,
-            "would pay to removed destinations (`holdfast seller freeze` stops the seller's payouts"
-            " meanwhile)",
-        )
         lock_sellers(work.connection, [(self.shop, self.seller)])
         known = store.find_destinations(work.connection, [key]).get(key)
         if known is None:

@@ -9,7 +9,6 @@ from infra.crypto.encryption import Vault
 from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.queue_progress import NEVER
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from ledger.ids import SellerId, key_id
 from ledger.states import AttemptState, Purpose
@@ -27,7 +26,6 @@ from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral, find_earliest_arrivals
 from workers.payout.identity.destinations import store
 from workers.payout.identity.links.handlers import create_links, require_links
-from workers.payout.identity.passkeys.decisions import NOT_OFFERED
 from workers.payout.identity.passwords import repeats
 from workers.payout.identity.passwords import store as password_store
 from workers.payout.identity.passwords.decisions import decide_request
@@ -126,15 +124,6 @@ def _seller_rejection(event: InboundEvent, reason: Reason, detail: str) -> Outgo
     return SellerRejected(seller_id=seller_id, event_id=event.envelope.id, reason=reason, detail=detail)
 
 
-def _refuse_unless_offered(work: UnitOfWork, event: InboundEvent) -> Refused | None:
-    if isinstance(event.data, SellerScheduleSet):
-        return schedules.refuse_unless_offered(work, event.shop_id)
-    # An older worker could not read its attempt. But a restore may have undone `migrate --finalize`.
-    if isinstance(event.data, SellerPasskeySet) and not (event.is_replayed and event.is_agent):
-        return None if Gate.RELEASE_0_9.is_open(work.connection) else NOT_OFFERED
-    return None
-
-
 def _book_seller_requests(
     work: UnitOfWork, events: Sequence[InboundEvent], opener: Callable[[], Opener]
 ) -> None:
@@ -145,8 +134,6 @@ def _book_seller_requests(
         work.connection, ((event.shop_id, SellerId(_seller_request(event).seller_id)) for event in events)
     )
     locked = find_locked(work, sellers)
-    # An older worker would answer a repeat without the comparison that its sender waits for.
-    compares_repeats = Gate.PROMISES.is_open(work.connection)
     arrivals = find_earliest_arrivals(work, events)
     attempts: list[password_store.NewAttempt] = []
     for event in events:
@@ -162,8 +149,8 @@ def _book_seller_requests(
             sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         is_schedule = isinstance(request, SellerScheduleSet)
-        if not isinstance(decision, Refused):
-            decision = _refuse_unless_offered(work, event) or decision
+        if is_schedule and not isinstance(decision, Refused):
+            decision = schedules.refuse_unless_offered(work, event.shop_id) or decision
         if isinstance(decision, Refused):
             work.emit(
                 _seller_answer(event),
@@ -186,7 +173,7 @@ def _book_seller_requests(
                 requested_at=work.now,
                 is_replayed=event.is_replayed,
                 signed_on=schedules.signing_day(work, event) if is_schedule else None,
-                sealed_id=repeats.sealed_id(event) if compares_repeats else None,
+                sealed_id=repeats.sealed_id(event),
                 arrived_after=None if arrivals[event.key] == NEVER else arrivals[event.key],
                 first_signed_at=first_signed_at(event),
                 passkey_signature=request.passkey_signature,

@@ -26,7 +26,6 @@ from accounting.amounts import money, required_currency
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
 from ledger.ids import ShopId
@@ -225,7 +224,6 @@ class RejectShopPayout(_ShopPayoutCommand):
             raise CommandFailed(
                 f"{self._name} was approved by {stored.decided_by}, and has been sent or has failed"
             )
-        context.require_finalized(Gate.PROMISES, "would send a rejected payout")
         text = f"{self._name} is rejected already; nothing is changed"
         if transfer.reason is not GateReason.CANCELLED:
             text = f"{self._name} is rejected; {cancel_payout(context.work, transfer.key)}"

@@ -20,7 +20,6 @@ from accounting.errors import CommandFailed
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import SellerId, ShopId
 from ledger.names import is_same_person
@@ -112,8 +111,6 @@ class _ReviewWithdrawal(Command):
         withdrawal = pending.withdrawal
         draft = pending.proposal
         is_accepted = pending.transfer is not None
-        if is_accepted and verdict is ReviewVerdict.REJECT:
-            context.require_finalized(Gate.PROMISES, "would send a rejected payout")
         subject = f"{self.shop}/{self.withdrawal}"
         state = "proposed"
         refusal = None

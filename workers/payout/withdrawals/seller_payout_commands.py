@@ -21,7 +21,6 @@ from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import mask_destination
 from infra.crypto.encryption import DecryptionFailed
-from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId, derive_id
 from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
@@ -183,7 +182,6 @@ class AddSellerDestination(Command):
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
-        context.require_finalized(Gate.PROMISES, "would pay withdrawals to this account without notice")
         password_store.lock_sellers(context.connection, [(self.shop, self.seller)])
         balance = self._require_no_usable_account(context.connection)
         account = read_account(self.file)

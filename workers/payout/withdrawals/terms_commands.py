@@ -11,7 +11,6 @@ from accounting.actions.context import Context
 from accounting.actions.result import Table
 from accounting.amounts import money
 from accounting.errors import BadUsage
-from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.money import format_minor
 from workers.payout.withdrawals import terms_store as store
@@ -48,7 +47,6 @@ class TermsChange:
     def execute(self, context: Context, subject: str) -> None:
         if self.new == self.old:
             return
-        context.require_finalized(Gate.SELLER_FEATURES, "would ignore a minimum or a holdback")
         store.write_terms(context.connection, self.shop_id, self.seller_id, self.currency, self.new)
         # The approver must see what applies, which for one seller includes the shop's values.
         before = _as_details(self.old, self.default)

@@ -13,7 +13,6 @@ from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.errors import BadUsage, CommandFailed
-from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from ledger.references import MAX_PREFIX_LENGTH, comparable, is_prefix
 from workers.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
@@ -112,7 +111,6 @@ class AddCollection(_CollectionCommand):
         A shop that has one from the start has no earlier orders, so it gets no grace period.
         """
         connection = context.connection
-        require_attribution(context)
         added: dict[str, object] = {}
         if self.prefix is not None and self._add_prefix(connection, self.prefix):
             added["reference_prefix"] = self.prefix
@@ -219,15 +217,10 @@ class EndCollection(_CollectionCommand):
         return {"collection_account": account, "bank": bank}
 
 
-def require_attribution(context: Context) -> None:
-    """Refuse to register an account or a prefix while workers that would ignore it may be running."""
-    context.require_finalized(Gate.ENTRY_KINDS, "would ignore collection accounts and prefixes")
-
-
 def refuse_second_with_neither(connection: Connection, shop: ShopId) -> None:
     """Allow only one shop without an account or prefix; with more, a credit's owner would be ambiguous."""
     others = [other for other in store.find_shops_with_neither(connection) if other != shop]
-    if others and Gate.ENTRY_KINDS.is_open(connection):
+    if others:
         raise CommandFailed(
             f"shop {others[0]} has neither a reference prefix nor a collection account, and only one can:"
             f" give {shop} one with --reference-prefix or --collection-account, or first give"

@@ -17,7 +17,6 @@ from accounting.actions.result import Result, Table
 from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
 from infra.keys.senders import SenderKind, TooManyKeys, add_sender_key, list_sender_keys
-from infra.postgres.deployment import Gate
 from workers.shops.keys.store import end_sender_key
 from workers.shops.store import ensure_bank
 
@@ -98,8 +97,6 @@ def _register(context: Context, command: _AddKey | AddShopApiKey, scopes: list[s
     kind, sender_id = command.require_sender(context)
     scheme, material = command.read_key()
     is_bearer = isinstance(command, AddShopApiKey)
-    if Scope.COMPLIANCE in scopes:
-        context.require_finalized(Gate.SELLER_FEATURES, "would quarantine verdicts")
     try:
         key_id = add_sender_key(
             context.connection,

@@ -16,7 +16,6 @@ from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
 from infra.keys.senders import TooManyKeys, add_sender_key, list_sender_keys
-from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from schemas.event_data import AGENT_SCOPE
 from schemas.unicode_text import is_one_line
@@ -80,7 +79,6 @@ class EnablePage(Command):
     def execute(self, context: Context) -> Result:
         connection = context.connection
         context.require_shop(self.shop)
-        context.require_finalized(Gate.SELLER_FEATURES, "would not check sellers' links")
         material = self._choose_key(context)
         known = _find_page_keys(context, self.shop)
         try:

@@ -16,7 +16,6 @@ from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
 from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.platform_balance import find_cost_limits
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
@@ -331,9 +330,8 @@ class SetTerms(Command):
 
     def _write_terms(self, context: Context, before: Terms | None) -> Terms:
         """Store the current or default terms, overridden by the given options, and return them."""
-        known = before or _DEFAULT_TERMS
-        terms = self._override(known)
-        _check_terms(context, terms, known)
+        terms = self._override(before or _DEFAULT_TERMS)
+        _check_terms(terms)
         if before is None:
             if not store.insert_shop(context.connection, self.shop, terms):
                 raise CommandFailed(
@@ -350,7 +348,6 @@ class SetTerms(Command):
     def _write_exposure_limit(self, context: Context, limit_minor: int) -> None:
         connection = context.connection
         currency = self._currency
-        context.require_finalized(Gate.EXPOSURE_LIMITS, "would ignore exposure limits")
         before = store.lock_exposure_limit(connection, self.shop, currency)
         if before != limit_minor:
             store.write_exposure_limit(connection, self.shop, currency, limit_minor)
@@ -363,7 +360,6 @@ class SetTerms(Command):
     def _write_tolerance(self, context: Context, tolerance_minor: int) -> None:
         connection = context.connection
         currency = self._currency
-        context.require_finalized(Gate.SHORTAGES, "do not support shortages")
         before = store.lock_tolerance(connection, self.shop, currency)
         if before != tolerance_minor:
             store.write_tolerance(connection, self.shop, currency, tolerance_minor)
@@ -375,7 +371,6 @@ class SetTerms(Command):
             return
         connection = context.connection
         currency = self._currency
-        context.require_finalized(Gate.PROMISES, "know no refund advances or credits")
         before = find_cost_limits(connection, self.shop, currency)
         after = CostLimits(
             self._limits.get("refund-advance", before.refund_advance_minor),
@@ -457,24 +452,13 @@ class UpdateShop(SetTerms):
         return super().execute(context)
 
 
-def _check_terms(context: Context, terms: Terms, known: Terms) -> None:
-    """Refuse terms that contradict each other, or that a worker of an earlier release would ignore."""
-    if terms.postpone_days and not known.postpone_days:
-        context.require_finalized(Gate.RELEASE_0_10, "would quarantine a postponement")
-    if terms.standing_rules() and not known.standing_rules():
-        context.require_finalized(Gate.PROMISES, "know no standing rules")
-    if terms.period_starts == PeriodStart.FUNDING:
-        if terms.funding == Funding.ANNOUNCED:
-            raise CommandFailed(
-                "--period-starts funding needs the bank's credit, and --funding announced releases"
-                " without one: use --funding confirmed, or another --period-starts"
-            )
-        if known.period_starts != PeriodStart.FUNDING:
-            context.require_finalized(Gate.PROMISES, "would start the period before the money arrives")
-    if terms.scheduled_payouts and not known.scheduled_payouts:
-        context.require_finalized(Gate.SELLER_FEATURES, "would not know payout schedules")
-    if terms.optional() and terms.optional() != known.optional():
-        context.require_finalized(Gate.ORDER_LIFECYCLE, "would ignore the terms for deliveries and refunds")
+def _check_terms(terms: Terms) -> None:
+    """Refuse terms that contradict each other."""
+    if terms.period_starts == PeriodStart.FUNDING and terms.funding == Funding.ANNOUNCED:
+        raise CommandFailed(
+            "--period-starts funding needs the bank's credit, and --funding announced releases"
+            " without one: use --funding confirmed, or another --period-starts"
+        )
 
 
 def _describe(terms: Terms) -> list[str]:

@@ -3,7 +3,6 @@
 from enum import StrEnum
 
 from accounting.actions.context import Context
-from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from workers.payout.identity.verification.handlers import lock_verdicts
 from workers.payout.identity.verification.store import count_unverified
@@ -32,7 +31,6 @@ def set_requirement(
     # Counted before the lock, which holds up every shop's payouts.
     stopped, sellers = count_unverified(context.connection, shop_id)
     if not was_required:
-        context.require_finalized(Gate.SELLER_FEATURES, "would pay unverified sellers")
         store.write_verification_since(context.connection, shop_id, lock_verdicts(context.work))
         context.record("verification_required", shop_id, {"sellers_stopped": stopped, "sellers": sellers})
     text = f"verification required (stops {stopped} of {sellers} sellers)"

@@ -66,18 +66,17 @@ function describeFreeze(hold) {
 }
 
 function describeHold(hold) {
-  if (hold.frozen_for?.length) return describeFreeze(hold);
+  if (hold.frozen_for.length) return describeFreeze(hold);
   return hold.delivery ? describeDelivery(hold) : describeWait(hold);
 }
 
-// During an upgrade, a server of the previous release may answer. It sends no net amounts and no freezes.
 function holdRow(hold, balance) {
   const figures = breakdown(hold, balance);
   return row({
     title: t("common.order", { id: hold.order_id }),
     detail: [h("span", {}, describeHold(hold)), figures.length > 0 && h("span.breakdown", {}, figures)],
-    value: money(hold.net ?? hold.amount - hold.fee, balance),
-    note: hold.frozen_for?.length > 0 && t("hold.uncertain"),
+    value: money(hold.net, balance),
+    note: hold.frozen_for.length > 0 && t("hold.uncertain"),
   });
 }
 
@@ -85,8 +84,8 @@ const hasHeldFees = (balance) => balance.held_net < balance.held;
 
 /** What the held amount is after, and what may still come off it. Frozen money is not promised. */
 function explainHeld(balance) {
-  const gross = balance.held - (balance.frozen ?? 0);
-  const net = balance.held_net - (balance.frozen_net ?? 0);
+  const gross = balance.held - balance.frozen;
+  const net = balance.held_net - balance.frozen_net;
   const sums = net < gross && {
     net: money(net, balance),
     gross: money(gross, balance),
@@ -157,7 +156,7 @@ function unpaidRow(balance) {
   return row({
     title: t("unpaid.title"),
     detail: t("unpaid.apart"),
-    value: money(balance.unpaid_net ?? balance.unpaid, balance),
+    value: money(balance.unpaid_net, balance),
     address: href("/unpaid", { currency: balance.currency }),
   });
 }

@@ -18,7 +18,6 @@ export async function requestReset(overview, { lost }) {
     ? { title: t("passkey.lost"), back: href("/passkey") }
     : { title: t("forgot.title"), back: href("/") };
   const values = { shop: shop.name };
-  if (!password.may_request_reset) return { ...screen, body: notice("info", t("forgot.ask_shop", values)) };
   async function submit() {
     const answer = await send({ type: "seller.reset_requested", id: newId() }, overview);
     if (answer.reason === "too_many") throw new Refusal(t("forgot.too_many", values));

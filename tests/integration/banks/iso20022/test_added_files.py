@@ -16,7 +16,7 @@ from banks.iso20022.added.members import MAX_BYTES, Refused
 from banks.iso20022.profile import Pgp
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import BankByHand, as_report, zipped
-from tests.workflow_support.harness import Harness, unfinalized
+from tests.workflow_support.harness import Harness
 from tests.workflow_support.iso_connector import TABLES, written
 from tests.workflow_support.statement_files import mt940
 from tests.workflow_support.true_bank import DAYS, TrueBank
@@ -424,11 +424,6 @@ def test_disabling_manual_banking_refuses_new_files_but_still_books_approved_one
         add(iso.statement([], sequence=2))
     bank.read_added()
     assert bank.amounts() == [20_000]
-
-
-def test_file_is_refused_until_the_upgrade_is_finalized(bank, add):
-    with unfinalized(bank.engine, "0148"), pytest.raises(CommandFailed, match="migrate --finalize"):
-        add(STATEMENT)
 
 
 @pytest.mark.parametrize("change", ["bank profile", "signing key"])

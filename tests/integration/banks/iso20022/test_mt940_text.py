@@ -13,7 +13,6 @@ from tests.integration.banks.iso20022.release_0_11 import (
     WITH_CARETS,
     WITH_PLUSES,
 )
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import written
 from tests.workflow_support.statement_files import entry, mt940, statement
 
@@ -144,18 +143,6 @@ def test_files_read_by_version_0_11_publish_same_entries_after_restore(bank, lin
     assert bank.emitted() == lines_of_0_11
     assert payers(bank) == [None] * 4
     assert refused(bank) == []
-
-
-def test_files_read_before_finalization_are_parsed_as_in_release_0_11(bank, lines_of_0_11):
-    bank.forget_everything()
-    for name in FILES:
-        (bank.profile.folders.done / name).unlink()
-    with unfinalized(bank.engine, "0148"):
-        for name, content in FILES.items():
-            bank.receive(name, content)
-    assert bank.emitted() == lines_of_0_11
-    restore(bank)
-    assert bank.emitted() == lines_of_0_11
 
 
 def test_new_download_does_not_rebook_romanian_entries_from_version_0_11(bank, lines_of_0_11):

@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from sqlalchemy import text
 from sqlalchemy.exc import ProgrammingError
 
 from accounting.actions.context import CommandSession, ExecutedProposal
@@ -463,31 +462,19 @@ def test_switch_to_manual_banking_during_an_upload_pays_once(connector, harness,
     }
 
 
-def check_start(connector):
-    with connector.engine.connect() as connection:
-        check_start_by_hand(connection, connector.profile)
-
-
 @pytest.mark.parametrize("place", ["payments: uploaded", "payments: submitted"])
 def test_manual_banking_is_refused_while_a_payment_file_awaits_upload(connector, place):
     switch(connector, by_hand=False)
     connector.pay("w-1")
     assert die(connector, place)
-    check_start(connector)
+    check_start_by_hand(connector.profile)
     [path] = connector.profile.folders.out.iterdir()
     (path.parent / "README").touch()
     switch(connector, by_hand=True)
     with pytest.raises(CannotStart, match=f"holds the payment file {path.name}"):
-        check_start(connector)
+        check_start_by_hand(connector.profile)
     path.unlink()
-    check_start(connector)
-
-
-def test_manual_banking_is_refused_until_the_upgrade_is_finalized(connector):
-    with connector.engine.connect() as connection:
-        connection.execute(text("UPDATE deployment SET oldest_code = '0148'"))
-        with pytest.raises(CannotStart, match="holdfast migrate --finalize"):
-            check_start_by_hand(connection, connector.profile)
+    check_start_by_hand(connector.profile)
 
 
 def test_connector_process_exits_in_manual_banking_mode_while_a_file_awaits_upload(running):

@@ -8,7 +8,7 @@ import pytest
 from banks.ibans import is_iban
 from tests.integration.command_support.command_runs import Holdfast, a_public_key
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
-from tests.workflow_support.harness import Harness, unfinalized
+from tests.workflow_support.harness import Harness
 from tests.workflow_support.plain_shops import PLAIN
 
 IBAN = "DE75 5121 0800 1245 1261 99"
@@ -162,21 +162,6 @@ def test_each_currency_has_only_one_payout_account(cli: Holdfast) -> None:
     assert accounts[other]["payouts"] is True
     assert cli("bank", "account", "end", "sim", other, "--json").json["payouts"] is False
     assert cli("bank", "account", "payouts", "sim", other).exit_code == 1
-
-
-def test_identifiers_cannot_be_registered_until_the_upgrade_is_finalized(
-    cli: Holdfast, harness: Harness
-) -> None:
-    shop = harness.a_shop()
-    with unfinalized(harness.engine, None):
-        for command in (
-            ("shop", "collection", "add", shop, "--reference-prefix", a_prefix()),
-            ("bank", "account", "add", "sim", fresh("ACC"), "--currency", "EUR", "--purpose", "clients"),
-        ):
-            refused = cli(*command)
-            assert refused.exit_code == 1
-            assert "migrate --finalize" in refused.err
-        assert "migrate --finalize" in cli("migrate").out
 
 
 def test_trace_omits_another_shops_credit_with_the_same_reference(cli: Holdfast, harness: Harness) -> None:

@@ -9,19 +9,13 @@ from schwifty.exceptions import SchwiftyException
 
 from schemas.bank_numbers import find_bank_code_problem, is_bic
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
-from workers.refusals import refuse_until_finalized
 
 # ISO 20022's ClosedAccountNumber and ClosedCreditorAccountNumber.
 CLOSED_ACCOUNT_CODES: Final = ("AC04", "AC07")
 
 
-def find_destination_problem(
-    destination: IbanDestination | BankAccountDestination, *, is_finalized: bool
-) -> str | None:
+def find_destination_problem(destination: IbanDestination | BankAccountDestination) -> str | None:
     """Return `FIELD: problem` if a new destination must be refused; a stored one stays payable."""
-    for name in () if is_finalized else ("bic", "account_type"):
-        if getattr(destination, name, None) is not None:
-            return refuse_until_finalized(f"{name}: not supported").detail
     if isinstance(destination, IbanDestination) or is_bic(destination.bank_code, destination.country):
         return None
     if problem := find_bank_code_problem(destination.country, destination.bank_code):

@@ -5,7 +5,6 @@ from datetime import datetime
 from sqlalchemy import Connection
 
 from banks.iso20022.payments.routing_store import find_routing
-from infra.postgres.deployment import Gate
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 from workers.payout.identity.destinations import store
 from workers.payout.identity.destinations.decisions import find_destination_problem
@@ -23,8 +22,7 @@ def check_new_destination(
 
     One that is stored already passes: repeating an earlier request must keep working.
     """
-    is_finalized = Gate.DESTINATION_DETAILS.is_open(connection)
-    problem = find_destination_problem(destination, is_finalized=is_finalized)
+    problem = find_destination_problem(destination)
     if problem is None and (routing := find_routing(connection)):
         problem = routing.find_problem(destination, requested_at)
     return None if problem is None or store.find_destinations(connection, [key]) else problem

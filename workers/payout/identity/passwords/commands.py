@@ -15,7 +15,6 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.balances import read_seller_balances
-from infra.postgres.deployment import Gate
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId
 from ledger.names import is_same_person
@@ -174,8 +173,6 @@ class ResetPassword(Command):
             return self._decline(context, self.event, now)
         reset = self._find_proposal(connection, self.event, lockout, now)
         maker = None if reset is None else context.first_approver(reset.proposed_by)
-        if self.identity_check is not None:
-            context.require_finalized(Gate.PROMISES, "would pay a new account without a review")
         if reset is None or maker is None:
             return self._propose(context, self.event, now)
         if is_same_person(maker, by):

@@ -58,7 +58,11 @@ def rejection_id(repeat_id: UUID) -> UUID:
 
 
 def is_resealed(first: store.Sealed | None, repeat_id: UUID) -> bool:
-    """Return whether a repeat must be compared. A first request without an attempt was rejected."""
+    """
+    Return whether a repeat must be compared. A first request without an attempt was rejected.
+
+    Attempts that early releases stored have no `sealed_id`, and their repeats get the first answer.
+    """
     return first is not None and first.sealed_id not in {None, repeat_id}
 
 

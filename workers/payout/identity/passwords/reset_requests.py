@@ -1,12 +1,10 @@
 """Book `seller.reset_requested`: it only notifies the shop and lists the seller for operators."""
 
 from collections.abc import Callable, Sequence
-from typing import Final
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from schemas.outgoing import SellerResetPending
 from schemas.seller_reset_requested import SellerResetRequested
@@ -15,11 +13,7 @@ from workers.payout.identity.passwords import reset_request_store as store
 from workers.payout.identity.passwords.decisions import REFUSAL_COVERS, REQUEST_MAX_AGE, refuse_reset_request
 from workers.payout.identity.passwords.reset_store import find_undecided
 from workers.payout.identity.passwords.store import find_sellers
-from workers.refusals import refuse_until_finalized
 from workers.runtime.intake import Rejection, refuse
-
-# An older worker would pay a new account without a review after the reset.
-_NOT_FINALIZED: Final = refuse_until_finalized("a reset cannot be requested")
 
 
 def book_reset_requests(
@@ -42,18 +36,15 @@ def book_reset_requests(
     store.lock_shops(connection, shops)
     active = find_active_shops(connection, shops)
     sellers = find_sellers(connection, (key for _, key in requests))
-    is_finalized = Gate.PROMISES.is_open(connection)
-    # An older worker would take a refused request for the seller's latest, and count it towards the limits.
-    keeps_refused = Gate.RELEASE_0_10.is_open(connection)
     for event, key in requests:
         shop_id, seller_id = key
         refused = refuse_reset_request(
             store.count_recent(connection, shop_id, seller_id, now=work.now),
             shop_active=event.shop_id in active,
             seller_known=key in sellers,
-        ) or (None if is_finalized else _NOT_FINALIZED)
+        )
         if refused is not None:
-            if keeps_refused and key in sellers:
+            if key in sellers:
                 _keep_refused(work, shop_id, seller_id, event.envelope.id)
             refuse(work, event, answer_id(event), refused.reason, refused.detail, rejection=rejection)
             continue

@@ -12,7 +12,6 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
 from accounting.errors import CommandFailed
-from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import Verification
 from workers.payout.gate.reports import with_stop_report
@@ -27,10 +26,6 @@ class _RecordVerdict(Command):
     shop: fields.ShopArgument
     seller: fields.SellerArgument
     why: fields.RequiredReasonOption
-
-    def _begin(self, context: Context) -> None:
-        context.require_shop(self.shop)
-        context.require_finalized(Gate.SELLER_FEATURES, "would pay unverified sellers")
 
     def _result(self, context: Context, what: str, *, changed: bool = True) -> Result:
         is_required = store.find_verification(context.connection, self.shop, self.seller) is not None
@@ -69,7 +64,7 @@ class VerifySeller(_RecordVerdict):
     ] = None
 
     def execute(self, context: Context) -> Result:
-        self._begin(context)
+        context.require_shop(self.shop)
         work = context.work
         vault = context.session.vault
         now = lock_verdicts(work)
@@ -145,7 +140,7 @@ class UnverifySeller(_RecordVerdict):
     form = Form("Withdraw a seller's verification")
 
     def execute(self, context: Context) -> Result:
-        self._begin(context)
+        context.require_shop(self.shop)
         work = context.work
         if find_seller(work.connection, self.shop, self.seller) is None:
             raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")

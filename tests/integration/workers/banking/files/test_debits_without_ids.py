@@ -4,7 +4,6 @@ import pytest
 
 from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import die, publish, shown
 
 
@@ -83,8 +82,6 @@ def test_assignment_is_refused_unless_debit_and_payments_agree(market, file):
     assert "not an unpaid payment" in market.refusal(*assign(market, file, first, "unknown"))
     assert "no payment file" in market.refusal(*assign(market, "HFUNKNOWN"))
     assert market.cli(*assign(market, file), "--why", "alone").exit_code == 2
-    with unfinalized(market.harness.engine, "0148"):
-        assert "migrate --finalize" in market.refusal(*assign(market, file))
     market.connector.execute("UPDATE connector.payment_files SET account = 'ANOTHER'")
     assert "another account" in market.refusal(*assign(market, file, first, second))
 

@@ -3,7 +3,6 @@
 import pytest
 
 from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import die
 from workers.query.operators.tasks import TaskKind
 
@@ -140,12 +139,6 @@ def test_file_cancelled_by_version_0_11_is_removed_at_startup(market, file):
     market.run_client()
     assert market.paid()["a"] == 10_000
     assert market.available()["a"] == SALES - 10_000
-
-
-def test_cancel_asks_for_manual_deletion_while_version_0_11_may_run(market, file):
-    with unfinalized(market.harness.engine, "0148"):
-        result = market.succeed(*resolve(file, "cancel"))
-    assert "delete it there yourself" in result.err
 
 
 def test_cancellation_waits_while_the_out_folder_is_not_mounted(market, file, tmp_path):

@@ -7,7 +7,6 @@ import pytest
 
 from banks.iso20022.calendar_store import save_calendar
 from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import die
 
 
@@ -71,12 +70,10 @@ def test_missing_statements_do_not_block_cancellation_if_the_bank_skips_quiet_da
     assert "check that you have its newest" in market.succeed(*cancel(file)).err
 
 
-def test_held_payment_can_be_cancelled_at_once_even_before_finalization(market, file):
-    held, accepted = market.payments(file)
+def test_held_payment_can_be_cancelled_at_once(market, file):
+    held, _ = market.payments(file)
     market.answer(file, "PART", payments=[(held, "RVNM")])
-    with unfinalized(market.harness.engine, "0148"):
-        market.succeed(*cancel(file, held))
-        assert "migrate --finalize" in market.refusal(*cancel(file, accepted))
+    market.succeed(*cancel(file, held))
     market.run_connector()
     assert market.available() == {"a": SALES, "b": SALES - 2_000}
 

@@ -17,7 +17,6 @@ from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, fresh, order_data, order_paid, refund_requested
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link
 from tests.workflow_support.schedules import allow_schedules
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
@@ -154,10 +153,8 @@ def test_erasure_is_refused_and_names_the_obstacle(harness, platform, prepare, o
     assert reasons(harness.send_seller_requests(platform.enrols(seller))) == [None]
 
 
-def test_erasure_is_refused_during_an_upgrade_or_a_replay(harness, platform):
+def test_erasure_is_refused_during_a_replay(harness, platform):
     seller = harness.a_seller(platform)
-    with unfinalized(harness.engine, "0084"), pytest.raises(CommandFailed, match="finalize"):
-        erase(harness, platform, seller)
     harness.execute("INSERT INTO replays (since, asked_by, why, reached_at) VALUES (now(), 'ada', '', now())")
     with pytest.raises(CommandFailed, match="recovery from a data loss"):
         erase(harness, platform, seller)

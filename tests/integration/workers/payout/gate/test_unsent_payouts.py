@@ -11,7 +11,6 @@ from tests.integration.workers.payout.gate.stops import STOPS, commit_file, disc
 from tests.integration.workers.payout.identity.verification.verification_support import ago
 from tests.workflow_support.banks import NEVER_SEEN, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
-from tests.workflow_support.harness import unfinalized
 from workers.payout.pauses.commands import ResumePayouts
 from workers.payout.sellers.commands import UnfreezeSeller
 from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
@@ -147,19 +146,6 @@ def test_lifting_a_freeze_or_pause_logs_the_waiting_payouts(market, stop):
         "SELECT details ->> 'leaving' FROM operator_actions ORDER BY action_id DESC"
     )
     assert all(text in leaving for text in ("w-5000, 50.00 EUR to d-1", "w-1000, 10.00 EUR to d-1"))
-
-
-def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(market):
-    market.withdraw()
-    market.submit()
-    with unfinalized(market.harness.engine, "0090"):
-        with pytest.raises(CommandFailed, match="--finalize"):
-            market.run(market.review(RejectWithdrawal))
-        STOPS["removal"].make(market)
-        assert market.run_all() == set()
-        assert market.failures() == []
-    assert market.run_all() == set()
-    assert market.failures() == ["destination_removed"]
 
 
 def backup(market):

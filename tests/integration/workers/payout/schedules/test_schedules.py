@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from sqlalchemy import text
 
 from accounting.audit.run import CHECKS
-from accounting.errors import CommandFailed
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
 from schemas.outgoing import FreezeReason
@@ -34,7 +33,6 @@ from tests.workflow_support.events import (
     fresh,
     refund_requested,
 )
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import by_agent
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
@@ -510,15 +508,12 @@ def test_the_trace_of_a_run_shows_its_schedule(harness, platform, seller):
     assert steps[-1] == "schedule sch-1 ended: cancelled"
 
 
-def test_runs_need_the_shops_scheduled_payouts_option_and_a_finalized_upgrade(harness, platform, seller):
+def test_runs_need_the_shops_scheduled_payouts_option(harness, platform, seller):
     def add(**options):
         return execute(harness, UpdateShop(shop=platform.shop, **options))
 
-    with unfinalized(harness.engine, "0084"):
-        assert "scheduled_payouts" not in add(scheduled_payouts=False).data
-        assert runs(harness, platform, seller) == [("withdrawal.rejected", "schedules_disabled")]
-        with pytest.raises(CommandFailed, match="migrate --finalize"):
-            add(scheduled_payouts=True)
+    assert "scheduled_payouts" not in add(scheduled_payouts=False).data
+    assert runs(harness, platform, seller) == [("withdrawal.rejected", "schedules_disabled")]
     assert add(scheduled_payouts=True).warning is None
     assert add(fee_bps=0).data["scheduled_payouts"] is True
     assert runs(harness, platform, seller) == [ACCEPTED]

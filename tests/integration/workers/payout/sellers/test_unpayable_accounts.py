@@ -14,7 +14,6 @@ from banks.wire import TransferRequest
 from holdfast.sellers.store import find_reach
 from tests.integration.command_support.client_accounts import BY_TWO
 from tests.workflow_support.events import fresh
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import PROFILE, Connector
 from tests.workflow_support.shops import HandlerShop
 
@@ -155,9 +154,10 @@ def test_no_account_is_refused_when_the_bank_is_not_the_connector(bank, shop):
 
 
 def test_already_enrolled_unpayable_account_can_be_enrolled_again(bank, shop):
-    with unfinalized(bank.engine, "0138"):
-        bank.run()
-        assert enrol(shop, BRAZILIAN, seller="s-1") is None
+    bank.run()
+    # Releases before 0.10 recorded no routing, and so accepted the account.
+    bank.execute("UPDATE connector.journal SET reach = reach - 'routing'")
+    assert enrol(shop, BRAZILIAN, seller="s-1") is None
     bank.run()
     assert enrol(shop, BRAZILIAN, seller="s-1") is None
     assert enrol(shop, BRAZILIAN, seller="s-1", destination_id="d-2") is not None

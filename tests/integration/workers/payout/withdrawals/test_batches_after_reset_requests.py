@@ -9,7 +9,6 @@ from tests.integration.workers.payout.identity.verification.verification_support
 from tests.integration.workers.payout.withdrawals.batch_support import Shop
 from tests.integration.workers.payout.withdrawals.withdrawal_support import NEW_PASSWORD
 from tests.workflow_support.events import PASSWORD
-from tests.workflow_support.harness import unfinalized
 from workers.payout.identity.passwords import decisions
 from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.withdrawals.commands import ApproveWithdrawal
@@ -140,13 +139,6 @@ def test_one_refused_reset_request_a_day_is_stored_without_counting_toward_limit
     assert stored(shop) == [first, refused[0], after_the_decision, next_day]
     decline(shop, seller)
     request_reset(shop, seller)
-
-
-def test_refused_request_is_not_stored_until_the_upgrade_is_finalized(shop):
-    first = request_reset(shop, seller := shop.seller())
-    with unfinalized(shop.harness.engine, "0138"):
-        request_reset_refused(shop, seller)
-    assert stored(shop) == [first]
 
 
 def test_refused_reset_request_stops_excluding_the_seller_after_a_completed_reset(shop):

@@ -1,7 +1,5 @@
 """A payout that operators rejected, or whose account was closed, cannot simply be repeated."""
 
-from contextlib import nullcontext
-
 import pytest
 from msgspec.structs import replace
 
@@ -17,7 +15,6 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.payout.pauses.commands import submit_waiting
@@ -84,14 +81,12 @@ def seller(harness, platform):
     return Seller(harness, platform)
 
 
-@pytest.mark.parametrize(("finalized", "reason"), [(True, "payout_rejected"), (False, "payout_failed")])
-def test_rejecting_a_scheduled_payout_ends_its_schedule(harness, platform, seller, finalized, reason):
+def test_rejecting_a_scheduled_payout_ends_its_schedule(harness, platform, seller):
     seller.sends(platform.sets_schedule(seller.id))
     run = a_run(platform.shop, seller.id, 10_000)
     assert withdrawal_answers(harness.seller_withdraws(run)) == [OVER_LIMIT]
-    with nullcontext() if finalized else unfinalized(harness.engine, "0090"):
-        seller.reviewed(RejectWithdrawal, run.data.withdrawal_id)
-    assert seller.endings() == [reason]
+    seller.reviewed(RejectWithdrawal, run.data.withdrawal_id)
+    assert seller.endings() == ["payout_rejected"]
     assert money(harness, platform, seller.id) == (10_000, 0)
 
     seller.sends(platform.sets_schedule(seller.id, schedule_id="sch-2"))

@@ -3,7 +3,6 @@
 import pytest
 
 from tests.integration.command_support.command_runs import a_public_key, actions_on
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link
 from workers.payout.identity.links.store import find_live_link
 
@@ -72,13 +71,6 @@ def test_invalid_option_is_refused_with_a_specific_error(cli, shop, options, err
     assert refused.exit_code != 0, refused.err
     assert error in refused.err, refused.err
     assert active_scopes(cli, shop) == []
-
-
-def test_page_cannot_be_enabled_until_the_upgrade_is_finalized(cli, harness, shop):
-    with unfinalized(harness.engine, "0084"):
-        refused = cli(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
-    assert refused.exit_code == 1
-    assert "migrate --finalize" in refused.err
 
 
 def test_scheduled_payouts_are_switched_on_and_off(cli, shop):

@@ -6,7 +6,6 @@ import pytest
 
 from infra.crypto.destinations import destination_context
 from tests.workflow_support.events import DESTINATION, WRONG_PASSWORD, fresh
-from tests.workflow_support.harness import unfinalized
 
 AMERICAN = {
     "type": "bank_account",
@@ -28,10 +27,8 @@ def enrol(harness, platform, seller, destination, **more):
     [DESTINATION | {"bic": "COBADEFFXXX"}, AMERICAN | {"account_type": "savings"}],
     ids=["bic", "account_type"],
 )
-def test_bic_and_account_type_reach_the_connector_after_the_upgrade(harness, platform, destination):
+def test_bic_and_account_type_reach_the_connector(harness, platform, destination):
     seller = fresh("s")
-    with unfinalized(harness.engine, "0077"):
-        assert enrol(harness, platform, seller, destination).endswith("upgrade is finalized")
     assert enrol(harness, platform, seller, destination) == "accepted"
     harness.released_order(platform.shop, splits={seller: 500})
     harness.seller_withdraws(platform.withdraws(seller, 500))

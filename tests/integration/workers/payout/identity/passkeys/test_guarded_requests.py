@@ -2,13 +2,9 @@
 
 from dataclasses import replace
 
-import pytest
-
-from accounting.errors import CommandFailed
 from schemas.json_schemas import SEALED
 from tests.integration.workers.payout.identity.passkeys.guarded_seller import NEW, REQUIRED, copied_from
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.passkeys import Device
 
 
@@ -111,12 +107,3 @@ def test_worker_without_the_seller_page_url_accepts_only_withdrawals(shop):
     assert shop.try_withdrawal() is None
     shop.send(request := shop.platform.enrols("bo", registers=Device()))
     assert "HOLDFAST_SELLERS_URL" in shop.answer(request)["detail"]
-
-
-def test_passkeys_are_refused_until_the_upgrade_is_finalized(shop):
-    with unfinalized(shop.harness.engine, "0136"):
-        with pytest.raises(CommandFailed, match="--finalize"):
-            shop.set_term()
-        assert shop.send(request := shop.platform.sets_passkey("ada", Device())) == "invalid_data"
-    attempts = "SELECT count(*) FROM password_attempts WHERE event_id = :id"
-    assert shop.harness.value(attempts, id=request.envelope.id) == 0

@@ -2,10 +2,8 @@
 
 import pytest
 
-from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.conftest import harness, platform
 from tests.integration.workers.payout.identity.verification.verification_support import accept_only, ago
-from tests.workflow_support.harness import unfinalized
 
 # Overrides this pool's fixtures, whose bank settles nothing.
 __all__ = ["harness", "platform"]
@@ -60,17 +58,3 @@ def test_reviewers_see_a_name_mismatch_without_the_name(cli, harness, platform):
     traced = cli("trace", "--shop", platform.shop, "--withdrawal", "w").out
     assert "not in the seller's verified name" in traced
     assert "Stranger" not in traced
-
-
-def test_verification_commands_are_refused_until_the_upgrade_is_finalized(cli, harness, platform):
-    seller = harness.a_seller(platform)
-    with unfinalized(harness.engine, "0084"):
-        for command in (
-            ("shop", "update", platform.shop, "--verification", "required"),
-            ("shop", "key", "add", platform.shop, "--scope", "compliance", "--ed25519", a_public_key()),
-            ("seller", "unverify", platform.shop, seller, *WHY),
-            ("seller", "verify", platform.shop, seller, "--reference", "r", *WHY, *BOB),
-        ):
-            ran = cli(*command)
-            assert ran.exit_code == 1, command
-            assert "migrate --finalize" in ran.err, command

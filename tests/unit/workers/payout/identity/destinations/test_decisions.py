@@ -28,8 +28,8 @@ def account(country, bank_code, number, **fields):
     )
 
 
-def refused_field(destination, *, is_finalized):
-    problem = find_destination_problem(destination, is_finalized=is_finalized)
+def refused_field(destination):
+    problem = find_destination_problem(destination)
     return problem and problem.partition(":")[0]
 
 
@@ -37,12 +37,14 @@ def refused_field(destination, *, is_finalized):
     ("destination", "field"),
     [
         (iban(GERMAN_IBAN), None),
+        (iban(GERMAN_IBAN, bic="COBADEFF"), None),
         (account("GB", "60-16-13", "31926819"), None),
         (account("GB", "60-16-1", "31926819"), "bank_code"),
         (account("GB", "601613", "1926819"), "account_number"),
         (account("GB", "601613", "319268190"), "account_number"),
         (account("GB", "NWBKGB2L", "60161331926819"), None),
         (account("US", "021000021", "12345"), None),
+        (account("US", "021000021", "12345", account_type="savings"), None),
         (account("US", "021000022", "12345"), "bank_code"),  # a wrong check digit
         (account("US", "CHASUS33", "12345"), None),
         (account("US", "NWBKGB2L", "12345"), "bank_code"),  # another country's BIC
@@ -50,20 +52,7 @@ def refused_field(destination, *, is_finalized):
     ],
 )
 def test_a_mistyped_national_number_is_refused(destination, field):
-    assert refused_field(destination, is_finalized=True) == field
-    assert refused_field(destination, is_finalized=False) == field
-
-
-@pytest.mark.parametrize(
-    ("destination", "field"),
-    [
-        (iban(GERMAN_IBAN, bic="COBADEFF"), "bic"),
-        (account("US", "021000021", "12345", account_type="savings"), "account_type"),
-    ],
-)
-def test_bic_and_account_type_are_refused_until_the_upgrade_is_finalized(destination, field):
-    assert refused_field(destination, is_finalized=False) == field
-    assert refused_field(destination, is_finalized=True) is None
+    assert refused_field(destination) == field
 
 
 @pytest.mark.parametrize(
