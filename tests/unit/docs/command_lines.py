@@ -17,6 +17,7 @@ _VALUES = {
     "...": "because",
     "T": "2026-11-23T08:00:00Z",
     "$RESTORED_TO": "2026-11-23T08:00:00Z",
+    "SINCE": "2026-11-23T08:00:00Z",
     "$SHOP_API_URL": "http://127.0.0.1:8470",
     "$HOLDFAST_SELLERS_URL": "http://localhost:8490",
     "BASE64": "AAAA",
