@@ -3,16 +3,9 @@
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final, NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from sqlalchemy import Connection, text
-
-from infra.postgres.deployment import Gate
-
-# Workers of earlier releases would quarantine the event, or one with a kind of line that they do not know, so
-# it waits until none can run.
-_IS_KNOWN: Final = f"""{Gate.ORDER_LIFECYCLE.sql}
-    AND ({Gate.CARD_TOTALS.sql} OR CAST(data AS text) !~ '"kind": "(capture|refund)_reversal"')"""
 
 
 def find_provider_accounts(connection: Connection) -> frozenset[str]:
@@ -44,9 +37,9 @@ class UnpublishedPart(NamedTuple):
 def find_unpublished(connection: Connection, *, limit: int) -> list[UnpublishedPart]:
     """Return the oldest parts that the broker has not confirmed."""
     rows = connection.execute(
-        text(f"""
+        text("""
             SELECT event_id, data, read_at FROM connector.settlement_parts
-            WHERE published_at IS NULL AND {_IS_KNOWN} ORDER BY seq LIMIT :limit
+            WHERE published_at IS NULL ORDER BY seq LIMIT :limit
         """),
         {"limit": limit},
     )

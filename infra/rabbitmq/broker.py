@@ -7,7 +7,7 @@ Delays are lanes in the broker. A message is acknowledged only when its work is 
 
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import structlog
@@ -102,7 +102,6 @@ class HoldfastBroker(Broker):
         self._gathering: dict[str, tuple[float, int]] = {}
         self._commands: dict[str, set[str]] = {}
         self._consumers: dict[str, QueueConsumer] = {}
-        self._borrowed: set[str] = set()
         self._runner = BatchRunner(
             publisher,
             classify=classify,
@@ -190,18 +189,6 @@ class HoldfastBroker(Broker):
         """Cap a queue's prefetch, so that its backlog stays visible to other processes and the autoscaler."""
         self._prefetch_limits[queue_name] = min(self._prefetch, messages)
 
-    def borrow(self, queue_names: Collection[str]) -> None:
-        """Mark queues as optional for this process: if RabbitMQ denies access, their own process has them."""
-        self._borrowed.update(queue_names)
-
-    def leave(self, queue_names: Collection[str]) -> None:
-        """Stop consuming these queues; unacknowledged messages are requeued."""
-        for queue_name in queue_names:
-            self.queues.discard(queue_name)
-            if (consumer := self._consumers.pop(queue_name, None)) is not None:
-                consumer.leave()
-                CONSUMER_CONNECTED.remove(queue_name)
-
     def choose_actor(self, delivery: Delivery) -> str:
         """Choose the actor by the delivery's queue; the AMQP type counts only on command queues."""
         external = self._external.get(delivery.queue_name)
@@ -241,7 +228,6 @@ class HoldfastBroker(Broker):
             empty_seconds=self.empty_wait_seconds,
             gather_seconds=gather_seconds,
             gather_after=gather_after,
-            on_refused=partial(self.leave, [queue_name]) if queue_name in self._borrowed else None,
             report_probe=self._report_probe,
             new_lease=partial(self._new_lease, queue_name),
         )

@@ -101,7 +101,6 @@ class QueueConsumer(Consumer):
             Call `wake` after setting `stopping` to end that wait.
         gather_seconds: minimum interval between batch starts while the next batch can still grow.
         gather_after: how many batches may start without that interval after an idle period.
-        on_refused: called when RabbitMQ denies access to the queue; if None, the consumer retries.
         report_probe: called, without blocking, for each probe before which everything is finished.
         new_lease: returns the lease for a new connection, or None if this queue needs no leases.
     """
@@ -123,7 +122,6 @@ class QueueConsumer(Consumer):
         empty_seconds: float = 0.0,
         gather_seconds: float = 0.0,
         gather_after: int = 1,
-        on_refused: Callable[[], None] | None = None,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         new_lease: Callable[[], ConsumerLease | None] = lambda: None,
     ) -> None:
@@ -153,8 +151,6 @@ class QueueConsumer(Consumer):
         self._user = unquote(urlsplit(broker_url).username or "")
         # The reply code with which the broker last closed the channel.
         self._reply_code: int | None = None
-        self._on_refused = on_refused
-        self._left = threading.Event()
         self._connect_at = 0.0
         self._asked_at = self._progress_at = time.monotonic()
 
@@ -185,10 +181,6 @@ class QueueConsumer(Consumer):
         """Return the next batch, or None if none became ready in time. An outage never raises."""
         self._asked_at = time.monotonic()
         deadline = self._asked_at + self._idle_seconds
-        if self._left.is_set():
-            self._drop_session()
-            self._stopping.wait(self._idle_seconds)
-            return None
         try:
             session = self._session or self._connect(deadline)
             if session is None:
@@ -245,11 +237,6 @@ class QueueConsumer(Consumer):
         if session is not None:
             session.wake()
 
-    def leave(self) -> None:
-        """Stop consuming permanently. Thread-safe."""
-        self._left.set()
-        self.wake()
-
     def close(self) -> None:
         self._drop_session()
 
@@ -287,9 +274,6 @@ class QueueConsumer(Consumer):
             # The broker came back empty. Wait: only the topology declares queues.
             if is_new:
                 log.error("queue_missing", queue=self._queue_name, do="run `holdfast topology apply`")
-        elif code == ACCESS_REFUSED and self._on_refused is not None:
-            log.info("queue_left_to_others", queue=self._queue_name)
-            self._on_refused()
         elif code == ACCESS_REFUSED:
             if is_new:
                 log.error(
@@ -361,7 +345,7 @@ class QueueConsumer(Consumer):
     def _awaits_only_deliveries(self, session: Session) -> bool:
         """Whether the consumer holds no message and expects no reply, so that a long wait delays nothing."""
         holds_messages = bool(self._buffers or self._unfinished_batches) or self._wait.active
-        return self._may_hand_out and not (holds_messages or session.awaits_leader or self._left.is_set())
+        return self._may_hand_out and not (holds_messages or session.awaits_leader)
 
     def _pause_seconds(self, deadline: float) -> float:
         """Return how long to wait for deliveries; a finishing batch ends the wait early."""

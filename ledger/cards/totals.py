@@ -75,8 +75,6 @@ class Totals(Struct, frozen=True, gc=False):
     is_cancelled: bool = False
     # Ordered by seller.
     shares: tuple[Share, ...] = ()
-    # False while workers may run that expect a paid order's payments to reach its amount.
-    may_be_short: bool = True
     # Chargeback reversal lines, which `deducted_minor` already allows for.
     reversed_minor: int = 0
     # The part of `deducted_minor` that is chargebacks.
@@ -87,8 +85,7 @@ class Totals(Struct, frozen=True, gc=False):
 
     @property
     def is_paid(self) -> bool:
-        excused_minor = self.declared_minor if self.may_be_short else 0
-        return self.paid_minor >= max(1, self.amount_minor - excused_minor) and not self.is_cancelled
+        return self.paid_minor >= max(1, self.amount_minor - self.declared_minor) and not self.is_cancelled
 
     @property
     def assigned_minor(self) -> int:

@@ -15,12 +15,11 @@ Emits: `order.rejected`, `order.funded`, `order.unfunded` and `order.payment_dif
 
 Subjects, lowest first. Each imports only those listed before it; `pyproject.toml` has the exceptions.
 
-    settlements          card providers and their settlements
-    orders               books orders
-    statement_entries    books the bank's entries, and matches them to orders; suspense
-    bank_events          declares the actors of the `bank-events` process
-    bank_queue_handover  books bank events in the `payment` process during an upgrade from release 0.1
-    worker               declares the actor of the `payment` process
+    settlements        card providers and their settlements
+    orders             books orders
+    statement_entries  books the bank's entries, and matches them to orders; suspense
+    bank_events        declares the actors of the `bank-events` process
+    worker             declares the actor of the `payment` process
 
 Tables, by the package that writes them:
 

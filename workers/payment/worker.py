@@ -2,7 +2,6 @@
 
 import sys
 
-from workers.payment.bank_queue_handover import borrow_bank_queues
 from workers.payment.orders.handlers import receive_orders
 from workers.runtime.process import WorkerProcess, run_worker
 
@@ -12,4 +11,4 @@ def declare_actors(process: WorkerProcess) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(run_worker("payment", declare_actors, loops=borrow_bank_queues))
+    sys.exit(run_worker("payment", declare_actors))

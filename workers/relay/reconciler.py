@@ -332,7 +332,7 @@ def _resume_card_orders(work: UnitOfWork, _scan: Round) -> None:
 
 
 def _resume_cases(work: UnitOfWork, _scan: Round) -> None:
-    """Apply the notices that waited for their order, their shop or an upgrade; they are not overdue."""
+    """Apply the notices that waited for their order or shop, or for the upgrade to 0.10."""
     ids = find_orders_to_update(work.connection, limit=_LIMIT)
     work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: UpdateCases(payment_ids=chunk))
 

@@ -31,7 +31,6 @@ from infra.rabbitmq.messages import (
     USER_HEADER,
     Delivery,
 )
-from infra.rabbitmq.probes import PROBE_TYPE
 from infra.rabbitmq.topology import ORPHANS_QUEUE, QUARANTINE_QUEUE
 from schemas.reasons import QuarantineReason
 
@@ -49,7 +48,7 @@ def record(transactions: Transactions, deliveries: Sequence[Delivery], quotas: Q
 
     Unauthenticated messages beyond `quotas` are only counted.
     """
-    messages = [_message(delivery) for delivery in deliveries if not _is_refused_probe(delivery)]
+    messages = [_message(delivery) for delivery in deliveries]
     with transactions.begin("record_messages") as work:
         by_quota = apply_quotas(work.connection, messages, quotas)
         record_messages(work.connection, by_quota.kept, now=work.now)
@@ -62,14 +61,6 @@ def record(transactions: Transactions, deliveries: Sequence[Delivery], quotas: Q
     for message in by_quota.kept:
         RECORDED_MESSAGES.labels(kind=message.kind).inc()
         log.warning("message_recorded", kind=message.kind, queue=message.queue, reason=message.reason)
-
-
-def _is_refused_probe(delivery: Delivery) -> bool:
-    """Return whether a quarantined message is the relay's own queue probe, which 0.2 workers reject."""
-    headers = delivery.headers
-    return delivery.type == PROBE_TYPE and headers.get(FIRST_ROUTING_KEY_HEADER, "") == headers.get(
-        QUEUE_HEADER
-    )
 
 
 def _message(delivery: Delivery) -> RecordedMessage:

@@ -25,7 +25,6 @@ from accounting.journal.debts import CHARGEBACKS, makes_a_clawback_sql, over_net
 from accounting.reconciliation.open_transfers import is_open_refund_sql, is_open_transfer_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
@@ -296,8 +295,8 @@ def find_stuck_returns(
 
 # For a charged-back payment `p`: its provider has paid it and deducted all of it again, so its holds end. If
 # pairing has left a refund open beside that, the order waits for `holdfast provider correct`.
-_CARD_WENT_BACK: Final = f"""(
-    {Gate.CARD_TOTALS.sql} AND p.amount_minor <= (
+_CARD_WENT_BACK: Final = """(
+    p.amount_minor <= (
         SELECT sum(l.gross_minor) FROM settlement_lines AS l
         WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
           AND l.kind IN ('payment', 'capture_reversal') AND l.state = 'applied' AND NOT l.is_for_shop)
@@ -374,7 +373,7 @@ def find_orders_to_rebook(connection: Connection, *, limit: int) -> list[UUID]:
               AND l.kind IN ('payment', 'capture_reversal') AND l.state = 'applied' AND NOT l.is_for_shop
         ) AS paid
         WHERE {is_unsent_refund_sql("r")} AND {is_unfunded_sql("p")} AND p.card_rest_minor IS NOT NULL
-          AND {Gate.PROMISES.sql} AND paid.minor > 0
+          AND paid.minor > 0
         GROUP BY p.payment_id, paid.minor
         HAVING paid.minor + sum({left_of_refund_sql("r")}) >= p.amount_minor
         LIMIT :limit

@@ -15,7 +15,6 @@ from sqlalchemy import Engine
 
 from infra.messaging.ingress import Ingress
 from infra.messaging.recorded_messages import close_records, find_unrouted_queues, lock_unrouted
-from infra.postgres.deployment import Gate
 from infra.postgres.polling import poll
 from infra.postgres.states import RecordState
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
@@ -69,9 +68,6 @@ def publish_again(process: WorkerProcess) -> bool:
         return False
     existing = [look.queue for look in QueueDepth(str(process.settings.broker_url)).look(queues)]
     with process.engine.begin() as connection:
-        # Older workers would take them for events that a restore lost.
-        if not Gate.PROMISES.is_open(connection):
-            return False
         # If one comes back, the recorder waits for this lock and then reopens its record.
         found = lock_unrouted(connection, existing, limit=_AT_ONCE)
         outcomes = process.publisher.publish(

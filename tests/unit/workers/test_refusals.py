@@ -55,5 +55,4 @@ def test_workers_do_not_hard_code_gate_or_passkey_refusal_texts():
         for text in texts(tree)
         if re.search(r"\bupgrade\b|\bfinalized\b|sealed\.new_passkey", text)
     }
-    # That notice is accepted, with a warning.
-    assert found == {"the notice has no effect until Holdfast's upgrade is finalized"}
+    assert found == set()

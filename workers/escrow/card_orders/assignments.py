@@ -9,7 +9,6 @@ from sqlalchemy import Connection
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId, key_id, loss_answer_id
 from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.outgoing import LossAccepted, LossRejected
@@ -21,7 +20,7 @@ from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import DisputedOrder, lock_orders
 from workers.escrow.disputes.working_set import NotHeldYet, order_key
 from workers.ordering.store import EventKey
-from workers.refusals import Refused, refuse_until_finalized
+from workers.refusals import Refused
 from workers.runtime.intake import Known, deduplicate_events, refuse_conflicts
 
 LossEvent = LossAssigned | LossWithdrawn
@@ -86,8 +85,6 @@ def record_loss(
         return Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
     if not order.is_card:
         return Refused(Reason.INVALID_DATA, "order_id: the order is not paid through a provider")
-    if not Gate.PROMISES.is_open(work.connection):
-        return refuse_until_finalized("losses cannot be assigned")
     return _record(work, order, data, event_id)
 
 

@@ -18,7 +18,6 @@ from accounting.errors import CommandFailed
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from ledger.cards.totals import decide_position
 from ledger.commission import fee_of_portion
 from ledger.ids import derive_id, refund_clawback_id
@@ -76,7 +75,6 @@ class CancelRefund(RefundCommand):
 
     def execute(self, context: Context) -> Result:
         work = context.work
-        context.require_finalized(Gate.CARD_TOTALS, "cannot read a cancelled card refund")
         context.require_shop(self.shop)
         refund, order = self._lock(work)
         losses = _lock_losses(work, order.payment_id)
@@ -121,7 +119,7 @@ class CancelRefund(RefundCommand):
         order = find_orders(work.connection, [refund.payment_id])[refund.payment_id]
         if not order.follows_totals:
             raise CommandFailed(
-                f"the previous release booked a deduction of order {order.order_id} beside this refund: see"
+                f"an earlier release booked a deduction of order {order.order_id} beside this refund: see"
                 " `holdfast provider overcharges`"
             )
         if has_open_refund_line(work.connection, refund.payment_id):
@@ -211,7 +209,6 @@ class CorrectCardOrder(Command):
 
     def execute(self, context: Context) -> Result:
         work = context.work
-        context.require_finalized(Gate.CARD_TOTALS, "would charge the order again")
         context.require_shop(self.shop)
         locked = lock_orders(work.connection, [(self.shop, self.order)], exclusive=True).values()
         payment_ids = [payment.payment_id for payment in locked]

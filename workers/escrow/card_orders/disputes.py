@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate, find_disputes_direct_since
+from infra.postgres.deployment import find_disputes_direct_since
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.cards.totals import divide_awaited
 from ledger.ids import SellerId
@@ -44,9 +44,7 @@ def record_opening(
 
 
 def _precedes_upgrade(work: UnitOfWork, event: InboundEvent) -> bool:
-    """Return whether an event is, or was before a restore, processed before the upgrade was finalized."""
-    if not Gate.RELEASE_0_6.is_open(work.connection):
-        return True
+    """Return whether a replayed dispute was first processed before release 0.6 was finalized."""
     if not event.is_replayed or (since := find_disputes_direct_since(work.connection)) is None:
         return False
     if replay := find_replay_position(work.connection):

@@ -14,7 +14,6 @@ from uuid import UUID
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from ledger.cards.refunds import SellerLoss, divide_refunds
 from ledger.cards.totals import divide_chargeback
 from ledger.ids import SellerId
@@ -161,10 +160,9 @@ class Losses:
         """Bring each hold to its share of its paid order's chargeback. An order without holds waits."""
         work = self._work
         work.book_postings()
-        counts_refunds = Gate.RELEASE_0_8.is_open(work.connection)
         shares: dict[UUID, _ByKind] = {}
         for order in orders:
-            shares |= self._divide_by_kind(order, counts_refunds=counts_refunds)
+            shares |= self._divide_by_kind(order)
         # A booking never changes its kind, so that closed periods stay. It is reversed and made anew.
         self.lift({hold_id for hold_id, share in shares.items() if min(self._lacking(hold_id, share)) < 0})
         self._take(shares)
@@ -175,7 +173,7 @@ class Losses:
         resume_orders(work, [order.payment_id for order in held])
         update_unnamed_losses(work, held)
 
-    def _divide_by_kind(self, order: CardOrder, *, counts_refunds: bool) -> dict[UUID, _ByKind]:
+    def _divide_by_kind(self, order: CardOrder) -> dict[UUID, _ByKind]:
         """Return each hold's share of a paid order's chargeback, as a refund and the rest."""
         shares = self.divide(order)
         holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
@@ -183,7 +181,7 @@ class Losses:
             seller_id: SellerLoss(shares[hold.hold_id], *self._borne_by_kind(hold))
             for seller_id, hold in holds.items()
         }
-        refunds = divide_refunds(order.totals, losses, order.assignments) if counts_refunds else {}
+        refunds = divide_refunds(order.totals, losses, order.assignments)
         by_kind = {}
         for seller_id, hold in holds.items():
             refunded_minor = refunds.get(seller_id, 0)

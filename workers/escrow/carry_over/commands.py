@@ -10,7 +10,6 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
-from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, key_id
 from workers.escrow.carry_over import store
 from workers.escrow.carry_over.balance_files import BadBalanceFile, BalanceList, read_balances
@@ -57,7 +56,6 @@ class CarryOverBalances(Command):
             raise BadUsage(f"{self.file.name}: {error}") from None
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.RELEASE_0_8, "know no balances that are carried over")
         context.require_shop(self.shop)
         balances = self._read_file()
         entry = lock_credit(context.work, self.bank, self.line, self.shop)

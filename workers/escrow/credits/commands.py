@@ -14,7 +14,6 @@ from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
-from infra.postgres.deployment import Gate
 from schemas.reasons import Reason
 from workers.escrow.clawbacks.store import find_owed
 from workers.escrow.credits import store
@@ -66,7 +65,6 @@ class CreditSeller(Command):
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
-        context.require_finalized(Gate.PROMISES, "know no credits to sellers")
         currency = required_currency(self.currency, self.amount)
         credit = SellerCredit(
             shop_id=self.shop,

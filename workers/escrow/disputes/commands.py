@@ -429,7 +429,6 @@ class CancelOrder(_DecisionForShop):
         shop = self.shop
         order = self.order
         context.require_shop(shop)
-        context.require_finalized(Gate.PROMISES, "expect each cancellation to come from its shop")
         self._send(work, order_closed_id(shop, order), OrderCancelled(order_id=order))
         if any(event.type == CancellationRejected.TYPE for event in work.events):
             raise CommandFailed(f"cannot cancel order {order}: {_describe_rejection(work)}")

@@ -38,7 +38,6 @@ from workers.escrow.disputes.order_updates import cancel, deliver, repeat_schedu
 from workers.escrow.disputes.refunds import (
     give_back_parts,
     named_fees,
-    refuse_unsupported_fees,
     request_refund,
     respect_lost_refunds,
 )
@@ -336,8 +335,7 @@ def _resolve_dispute(
         holds_to_refund(work, working_set, order), hold_ids, disputed_sellers, asked
     )
     decision = (
-        refuse_unsupported_fees(work, data)
-        or _refuse_overtaken(work, event, data, dispute)
+        _refuse_overtaken(work, event, data, dispute)
         or _refuse_decided(work, working_set, dispute)
         or respect_lost_refunds(work, working_set, order, decision)
     )

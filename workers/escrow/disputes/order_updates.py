@@ -9,7 +9,6 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.asked_again import copy_id
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from ledger.ids import OrderId, SellerId, hold_scheduled_id, order_closed_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import HoldState
@@ -26,7 +25,7 @@ from workers.escrow.holds.store import find_release_times, mark_delivered
 from workers.payment.orders.store import mark_cancelled
 from workers.payment.settlements.store import find_orders
 from workers.payout.refunds.store import cancel_refunds
-from workers.refusals import Refused, refuse_until_finalized
+from workers.refusals import Refused
 
 
 def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: OrderDelivered) -> None:
@@ -126,11 +125,7 @@ def _refuse_cancellation(
     ):
         # Its chargeback has ended its holds, and the provider may still reverse that.
         money = replace(money, has_credit=True)
-    refused = refuse_cancellation(working_set.holds_of(order), money, by_operators=by_operators)
-    gate = Gate.PROMISES if money.lost_credit else Gate.ORDER_LIFECYCLE
-    if refused is None and not gate.is_open(work.connection):
-        return refuse_until_finalized("the order cannot be cancelled")
-    return refused
+    return refuse_cancellation(working_set.holds_of(order), money, by_operators=by_operators)
 
 
 def close_order(

@@ -4,7 +4,6 @@ from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.event_ids import DisputeEvent, dispute_event_id
 from ledger.ids import OrderId, SellerId, ShopId, key_id, refund_attempt_id, refund_part_id
@@ -24,7 +23,7 @@ from workers.escrow.holds.commission_store import add_named_refund
 from workers.messages import SubmitRefund
 from workers.ordering.lost_decision_store import sum_lost_refunds
 from workers.payout.refunds.store import NewRefund, RefundPart, insert_refund
-from workers.refusals import Refused, refuse_until_finalized
+from workers.refusals import Refused
 from workers.runtime.errors import LostRace
 from workers.runtime.intake import refuse_keeping_key
 
@@ -40,13 +39,6 @@ def refund_key_of(shop_id: ShopId, origin: str, refund_id: str) -> UUID:
 
 def named_fees(data: RefundRequested | DisputeResolved) -> dict[SellerId, int]:
     return {SellerId(part.seller_id): part.fee for part in data.refunds if part.fee is not None}
-
-
-def refuse_unsupported_fees(work: UnitOfWork, data: RefundRequested | DisputeResolved) -> Refused | None:
-    """Refuse named fees while an older worker may run; it would charge the commission in proportion."""
-    if not named_fees(data) or Gate.RELEASE_0_10.is_open(work.connection):
-        return None
-    return refuse_until_finalized("refunds: `fee` is not supported")
 
 
 def respect_lost_refunds(
@@ -88,9 +80,6 @@ def request_refund(
             Reason.INVALID_DATA, f"refund_id: only operators' ids begin with {OPERATORS_PREFIX}"
         )
         refuse_keeping_key(work, [(event, reserved)], rejection_of)
-        return True
-    if event.sender_active and (unsupported := refuse_unsupported_fees(work, data)):
-        refuse_keeping_key(work, [(event, unsupported)], rejection_of)
         return True
     order = working_set.order(event.shop_id, OrderId(data.order_id))
     decision: GiveBack | Refused

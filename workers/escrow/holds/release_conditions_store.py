@@ -2,7 +2,6 @@
 
 from accounting.facts import awaits_delivery_sql, is_funded_sql, is_open_hold_sql, is_unfunded_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql
 from ledger.cards.cases import NOTICE_EXPIRY_DAYS
 from workers.escrow.interruptions.store import due_at_sql
@@ -48,7 +47,7 @@ def awaits_notice_sql(payment: str) -> str:
         SELECT FROM card_notices AS n
         WHERE (n.provider, n.provider_reference) = ({payment}.provider, {payment}.provider_reference)
           AND {filter_sql(is_early_notice_sql("n"))} {FENCE}
-    ) AND {Gate.RELEASE_0_10.sql} END"""
+    ) END"""
 
 
 def is_backed_sql(hold: str, payment: str, shop: str) -> str:

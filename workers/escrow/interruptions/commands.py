@@ -8,7 +8,6 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
-from infra.postgres.deployment import Gate
 from workers.escrow.holds.resume import wake_paused
 from workers.escrow.interruptions import store
 
@@ -35,7 +34,6 @@ class PauseReleases(Command):
     why: fields.RequiredWhyOption
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.PROMISES, "would release holds during a pause")
         if self.shop is not None:
             context.require_shop(self.shop)
         is_new = store.pause_releases(context.connection, self.shop, by=context.operator, why=self.why)

@@ -132,41 +132,33 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
     )
     orders = dispute_store.lock_orders(connection, keys, exclusive=True)
     holds = dispute_store.lock_holds_of(connection, [order.payment_id for order in orders.values()])
-    # An older worker would divide a deduction without the cases.
-    is_finalized = Gate.RELEASE_0_10.is_open(connection)
     cases = {
-        key: _OrderCases(work, order, holds[order.payment_id].values(), is_finalized=is_finalized)
+        key: _OrderCases(work, order, holds[order.payment_id].values())
         for key, order in orders.items()
         if order.is_card
     }
-    if is_finalized:
-        rebook_orders(
-            work, [order_cases.order for order_cases in cases.values() if order_cases.write_cases()]
-        )
-        for order_cases in cases.values():
-            order_cases.update_freezes()
-        # An order without a loss has nothing to list, and its reversal has unlisted it.
-        reduced_ids = [order.payment_id for order in orders.values() if order.is_reduced_card]
-        if reduced_ids:
-            update_unnamed_losses(work, find_orders(connection, reduced_ids).values())
+    rebook_orders(work, [order_cases.order for order_cases in cases.values() if order_cases.write_cases()])
+    for order_cases in cases.values():
+        order_cases.update_freezes()
+    # An order without a loss has nothing to list, and its reversal has unlisted it.
+    reduced_ids = [order.payment_id for order in orders.values() if order.is_reduced_card]
+    if reduced_ids:
+        update_unnamed_losses(work, find_orders(connection, reduced_ids).values())
     return cases
 
 
 class _OrderCases:
     """A locked order with its notices. Creating it attaches early ones, and applies those that may be."""
 
-    def __init__(
-        self, work: UnitOfWork, order: DisputedOrder, holds: Collection[ProtectedHold], *, is_finalized: bool
-    ) -> None:
+    def __init__(self, work: UnitOfWork, order: DisputedOrder, holds: Collection[ProtectedHold]) -> None:
         self._work = work
         self.order = order
-        self._is_finalized = is_finalized
         self._splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
         self._refunded_ids = {hold.seller_id for hold in holds if hold.refunded_minor > hold.taken_back_minor}
         connection = work.connection
         store.attach_notices(connection, order)
         self._is_active = store.is_shop_active(connection, order.shop_id)
-        if is_finalized and self._is_active:
+        if self._is_active:
             store.mark_applied(connection, order, now=work.now)
         self.losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
         # A suspended shop's case has only its freeze.
@@ -211,9 +203,7 @@ class _OrderCases:
         if data.case_id in self._ignored_ids:
             return "case_id: the case began with `dispute.opened` or `loss.assigned`, and must end that way"
         warnings = []
-        if not self._is_finalized:
-            warnings.append("the notice has no effect until Holdfast's upgrade is finalized")
-        elif not self._is_active:
+        if not self._is_active:
             warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
         if data.shares and (problem := self._check_shares(data)):
             warnings.append(f"shares: {problem}")

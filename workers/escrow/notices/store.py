@@ -11,7 +11,6 @@ from sqlalchemy.dialects.postgresql import insert
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import card_notices, payments, shops
 from ledger.cards.cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
@@ -153,5 +152,4 @@ def find_orders_to_update(connection: Connection, *, limit: int) -> list[UUID]:
             (SELECT max(touched_at) FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)))
         LIMIT :limit
     """)
-    # An older worker knows no `UpdateCases`.
-    return list(connection.scalars(query, {"limit": limit})) if Gate.RELEASE_0_10.is_open(connection) else []
+    return list(connection.scalars(query, {"limit": limit}))

@@ -7,7 +7,6 @@ from uuid import UUID
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from ledger.ids import OrderId, derive_id
 from ledger.protection_period import MAX_POSTPONE_DAYS
@@ -27,7 +26,8 @@ def postpone(
 ) -> Refused | None:
     """Move the deadlines of an order whose holds are locked, and answer; or return why not."""
     shipments = store.find_shipments(work.connection, payment_id)
-    if event.is_replayed and _may_have_lost_term(work, event.shop_id):
+    # The replay runs before operators repeat their lost actions, and a release cannot be undone.
+    if event.is_replayed and store.may_have_lost_terms(work.connection, event.shop_id):
         shipments = [replace(shipment, postpone_days=MAX_POSTPONE_DAYS) for shipment in shipments]
     decision = decide_postponement(shipments, data.seller_ids, data.deliver_by)
     if isinstance(decision, Refused):
@@ -47,11 +47,6 @@ def postpone(
     )
     work.emit(accepted_id, event.shop_id, accepted)
     return None
-
-
-def _may_have_lost_term(work: UnitOfWork, shop_id: str) -> bool:
-    """The replay runs before operators repeat their lost actions, and a release cannot be undone."""
-    return Gate.RELEASE_0_10.is_open(work.connection) and store.may_have_lost_terms(work.connection, shop_id)
 
 
 def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:

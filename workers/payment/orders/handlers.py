@@ -11,7 +11,6 @@ from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_HOLD, PAYMENT_INTAKE
 from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, ShopId, dated_key_ids, order_answer_id, order_answer_ids
@@ -30,7 +29,7 @@ from workers.payment.orders.decisions import Accepted, begins_with, decide_payme
 from workers.payment.settlements import store as settlement_store
 from workers.payment.settlements.handlers import request_booking
 from workers.payment.statement_entries.matching import match_references
-from workers.refusals import Refused, refuse_until_finalized
+from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.errors import LostRace
 from workers.runtime.intake import (
@@ -134,7 +133,6 @@ def _find_refusals(
     """
     faults = (
         _find_withdrawn_currencies(orders)
-        | _find_unsupported_fees(work, orders)
         | _find_unknown_providers(work, orders)
         | _find_wrong_references(work, orders, shops)
     )
@@ -157,14 +155,6 @@ def _find_withdrawn_currencies(rows: Sequence[store.NewPayment]) -> dict[UUID, s
         for row in rows
         if row.order.currency in WITHDRAWN_CURRENCIES
     }
-
-
-def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
-    """Refuse fees in splits while an older escrow worker may run; it would charge the shop's rate."""
-    with_fee = [order.payment_id for order in orders if '"fee":' in order.splits]
-    if not with_fee or Gate.ORDER_LIFECYCLE.is_open(work.connection):
-        return {}
-    return dict.fromkeys(with_fee, refuse_until_finalized("splits: `fee` is not supported").detail)
 
 
 def _find_unknown_providers(work: UnitOfWork, rows: Sequence[store.NewPayment]) -> dict[UUID, str]:

@@ -17,7 +17,6 @@ from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from banks.ibans import check_iban
-from infra.postgres.deployment import Gate
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId
 from ledger.postings import Posting, PostingKind
@@ -87,14 +86,12 @@ class AddProvider(Command):
     ] = None
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.CARDS, "would refund card payments by bank transfer")
         context.require_shop(self.shop)
         before = store.lock_provider(context.connection, self.name)
         if before is not None and before.shop_id != self.shop:
             raise CommandFailed(f"provider {self.name} belongs to shop {before.shop_id}: choose another name")
         after = replace(before or Provider(self.name, self.shop, self.format), format=self.format.value)
         if self.statement_text is not None:
-            context.require_finalized(Gate.RELEASE_0_7, "ignore --statement-text")
             after = replace(after, statement_text=self.statement_text or None)
         if self.payer_account is not None:
             after = replace(after, payer_account=comparable(self.payer_account))
@@ -216,7 +213,6 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
 
     A shop that cannot cover the repeat of a failed payout pays it with the line that returns that payout.
     """
-    context.require_finalized(Gate.CARD_TOTALS, "expect a bank entry for each settlement")
     shop_id = settlement.shop_id
     currency = settlement.currency
     net_minor = settlement.net_minor
@@ -251,7 +247,6 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
             f"the settlement is {amount}, but the platform balance of {shop_id} has"
             f" {money(payable_minor, currency)} in `fees`: book the rest with `holdfast shop deposit`"
         )
-    context.require_finalized(Gate.RELEASE_0_8, "do not pay a repeated payout from its own line")
     # Only the worker may apply a line, so it books both halves together.
     review_store.assign_to_shop(context.connection, [line.line_key])
     resolved = {"order": None, "amount": net_minor, "currency": currency, "reference": line.order_reference}
@@ -395,7 +390,7 @@ class ResolveLine(Command):
         self, context: Context, provider: Provider, order_id: OrderId, line: LineInReview, currency: str
     ) -> LineKind:
         connection = context.connection
-        kind = self._kind_of(context, line)
+        kind = self._kind_of(line)
         order = review_store.find_order(connection, provider, order_id, currency)
         if order is None:
             raise CommandFailed(f"shop {provider.shop_id} has no {currency} order {order_id} at {self.name}")
@@ -422,7 +417,7 @@ class ResolveLine(Command):
             f" Name another order, or {advice}"
         )
 
-    def _kind_of(self, context: Context, line: LineInReview) -> LineKind:
+    def _kind_of(self, line: LineInReview) -> LineKind:
         if line.kind != LineKind.OTHER:
             if self.kind not in {None, line.kind}:
                 raise CommandFailed(f"line {self.line} is a {line.kind}: --kind is for lines of kind other")
@@ -433,7 +428,6 @@ class ResolveLine(Command):
                 f"line {self.line} is of kind other: add --kind with one of {', '.join(possible)},"
                 " or use --to-shop"
             )
-        context.require_finalized(Gate.CARD_TOTALS, "do not support --kind")
         return self.kind
 
 
@@ -464,7 +458,6 @@ class BookDeposit(Command):
     ] = False
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.CARDS, "do not support deposits")
         context.require_shop(self.shop)
         entry = _lock_entry(context, self.bank, self.line, self.shop)
         if provider := store.find_paying_provider(context.connection, entry.entry_id):

@@ -14,7 +14,6 @@ from uuid import UUID
 from msgspec import structs
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
 from ledger.cards.totals import Position, Totals, decide_position, find_deductions, overpaid_minor
@@ -261,13 +260,9 @@ class OrderBooking:
         A shop may take `order.payment_differs` for an unpaid order, and neither it nor `credited` in
         `order.funded` can say that a surplus is gone. So cards have an event of their own.
         """
-        # An older worker would book the surplus's refund silently, and leave the shop with a stale figure.
-        if Gate.RELEASE_0_10.is_open(self._work.connection):
-            changed = OrderSurplusChanged(
-                order_id=order.order_id, surplus=surplus_minor, currency=order.currency
-            )
-            event_id = surplus_changed_id(cause_id, _overpaid_minor(order.position), surplus_minor)
-            self._work.emit(event_id, order.shop_id, changed)
+        changed = OrderSurplusChanged(order_id=order.order_id, surplus=surplus_minor, currency=order.currency)
+        event_id = surplus_changed_id(cause_id, _overpaid_minor(order.position), surplus_minor)
+        self._work.emit(event_id, order.shop_id, changed)
 
     def _settle_refunds(self) -> None:
         if not self._settling:

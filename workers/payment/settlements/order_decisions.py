@@ -285,8 +285,8 @@ def _why_unpaired(order: CardOrder) -> str:
     if order.totals.is_cancelled:
         return "the order is cancelled"
     return (
-        "its amount does not fit the order, which keeps the previous release's rule until `holdfast migrate"
-        " --finalize`, or while `holdfast provider overcharges` lists it"
+        "its amount does not fit the order, which keeps an earlier release's rule while `holdfast provider"
+        " overcharges` lists it"
     )
 
 

@@ -99,7 +99,7 @@ class StoredLine(Struct, gc=False):
     received_at: datetime
     # It is applied to no order, together with other lines of its reference that add up to 0.
     cancels_out: bool = False
-    # Its provider and order reference; None while workers may run that know no lines which cancel out.
+    # Its provider and order reference; None if it has no reference.
     reference: str | None = None
 
     @property

@@ -9,7 +9,6 @@ from sqlalchemy import Connection, text, update
 
 from accounting.facts import credited_sql
 from infra.postgres.arrays import uuid_array
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE
 from infra.postgres.tables import settlement_lines, settlements
 from ledger.ids import OrderId, ShopId, derive_id
@@ -83,14 +82,12 @@ def find_order(
     return None if row is None else OrderAmounts(**row._asdict())
 
 
-# Older workers would apply the line without setting `applied_at`.
-_KEEP_VERSION: Final = text(f"""
+_KEEP_VERSION: Final = text("""
     UPDATE settlement_lines SET applied_at = NULL,
         earlier_versions = coalesce(earlier_versions, '[]') || jsonb_build_object(
             'order_reference', order_reference, 'kind', kind, 'until', CAST(:now AS timestamptz),
             'since', CASE WHEN earlier_versions IS NULL THEN '-infinity' ELSE applied_at END)
     WHERE line_key = :line AND (order_reference, kind) IS DISTINCT FROM (:order_reference, :kind)
-      AND {Gate.RELEASE_0_8.sql}
 """)
 
 

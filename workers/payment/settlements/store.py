@@ -33,7 +33,6 @@ from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmat
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.sweep_marks import Window
@@ -397,15 +396,14 @@ def mark_reversed(connection: Connection, credit_id: UUID) -> None:
 # --- applying -------------------------------------------------------------------------------------
 
 # Lines `l` of settlements `s`, each with the order that it refers to. By key, so that no plan is quadratic.
-_LINE_COLUMNS: Final = f"""
+_LINE_COLUMNS: Final = """
     l.line_key, l.line_id, l.kind, l.gross_minor, l.fee_minor, l.state, l.is_fee_open, l.is_suspended,
     l.is_for_shop, l.settles_refund, l.bookings,
     (SELECT payment_id FROM payments AS p
      WHERE (p.provider, p.provider_reference) = (l.provider, l.order_reference) AND p.state = 'received'
        AND p.currency = s.currency) AS payment_id,
     s.entry_id, s.booked_at, s.received_at, l.cancels_out,
-    CASE WHEN {Gate.PROMISES.sql}
-         THEN l.provider || ' ' || l.order_reference END AS reference
+    l.provider || ' ' || l.order_reference AS reference
 """
 _SETTLEMENT_OF_LINE: Final = (
     f"CROSS JOIN LATERAL (SELECT * FROM settlements WHERE settlement_key = l.settlement_key {FENCE}) AS s"
@@ -595,8 +593,7 @@ _ORDERS: Final = f"""
            CASE WHEN coalesce(p.funded_at, p.charged_back_at) IS NOT NULL OR p.card_rest_minor IS NOT NULL
                 THEN (SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT})
            END AS applied,
-           ({_SHARES_OF_PAYMENT}) AS shares, ({_CASES_OF_PAYMENT}) AS cases,
-           {Gate.PROMISES.sql} AS may_be_short
+           ({_SHARES_OF_PAYMENT}) AS shares, ({_CASES_OF_PAYMENT}) AS cases
     FROM ({_PAYMENTS}) AS p CROSS JOIN LATERAL ({_REFUNDS_OF_PAYMENT}) AS asked
     WHERE p.provider IS NOT NULL AND p.state = 'received'
 """
@@ -605,11 +602,10 @@ _ORDERS: Final = f"""
 def find_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, CardOrder]:
     """Read the card orders among these payments; lock them first to act on the result."""
     rows = connection.execute(text(_ORDERS), {"ids": uuid_array(payment_ids)}).all()
-    is_finalized = bool(rows) and Gate.CARD_TOTALS.is_open(connection)
-    return {row.payment_id: _order(row, is_finalized=is_finalized) for row in rows}
+    return {row.payment_id: _order(row) for row in rows}
 
 
-def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
+def _order(row: Row[Any]) -> CardOrder:
     applied = tuple(map(tuple, row.applied or ()))
     reimbursed_minor = int(row.reimbursed or 0)
     taken_minor = int(row.taken or 0)
@@ -626,7 +622,6 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         reimbursed_minor=reimbursed_minor,
         is_cancelled=row.is_cancelled,
         shares=shares,
-        may_be_short=row.may_be_short,
         cases=tuple(convert(booked, Case) for booked, _, _ in row.cases or () if booked),
     )
     if applied:
@@ -648,7 +643,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         position=position,
         # An order that pairing has booked changes over as soon as both rules agree on it.
         follows_totals=row.card_rest_minor is not None
-        or (is_finalized and not taken_minor and position == decide_position(totals)),
+        or (not taken_minor and position == decide_position(totals)),
         was_reversed=row.was_reversed,
         exposed_minor=max(0, int(row.exposed or 0)),
         refunds=tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),

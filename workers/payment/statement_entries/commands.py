@@ -16,7 +16,6 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.reconciliation.manual_refund_store import find_refund_fits
-from infra.postgres.deployment import Gate
 from workers.payment.statement_entries import splitting, suspense
 from workers.payment.statement_entries.part_store import Part
 from workers.payment.statement_entries.suspense import Assigned, BookedAs
@@ -114,7 +113,6 @@ class AcceptCredit(_MatchCommand):
     )
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.SURPLUSES, "do not support surpluses")
         context.require_shop(self.shop)
         accepted = suspense.accept_credit(
             context.work, bank_id=self.bank, statement_line=self.line, shop_id=self.shop, order_id=self.order
@@ -158,7 +156,6 @@ class CombineCredits(Command):
             raise BadUsage("give at least two statement entries")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.SURPLUSES, "do not support surpluses")
         context.require_shop(self.shop)
         combined = suspense.combine_credits(
             context.work,
@@ -241,7 +238,6 @@ class SplitCredit(_SplittingCommand):
             raise BadUsage(f"give --order for 2 to {_MAX_SPLIT_ORDERS} orders, each once")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.CREDIT_PARTS, "cannot reverse a split credit")
         context.require_shop(self.shop)
         split = splitting.split_credit(
             context.work, bank_id=self.bank, statement_line=self.line, shop_id=self.shop, order_ids=self.order
@@ -284,7 +280,6 @@ class RepayDebt(_SplittingCommand):
     seller: Annotated[fields.Seller, Option(help="The seller whose debt the credit pays.")]
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.CREDIT_PARTS, "do not know repayments")
         context.require_shop(self.shop)
         repaid = splitting.repay_debt(
             context.work,
@@ -325,7 +320,6 @@ class ReturnCredit(_EntryCommand):
     form = Form("Return a credit", "The money goes back to the account it came from.", name="return")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.CREDIT_RETURNS, "cannot return credits")
         sent = send_credit_back(context.work, bank_id=self.bank, statement_line=self.line)
         details = {
             "credit_id": sent.credit_id,
@@ -355,7 +349,6 @@ class UndoMatch(_EntryCommand):
     form = Form("Undo a match")
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.CREDIT_RETURNS, "would match the credit again")
         undone = suspense.undo_match(context.work, bank_id=self.bank, statement_line=self.line)
         details = {
             "shop": undone.shop_id,

@@ -240,8 +240,6 @@ class ReversibleCredit:
     `credit` has the amount that is not reversed yet, of which `surplus_minor` is in suspense. `gone_minor`
     was already reversed or returned to the payer.
 
-    `allows_partial` is False while an older version without partial chargebacks may still run.
-
     A credit that was split over several orders has `parts`, and its amount is their sum. `is_repayment` is
     set if it repaid a seller's debt.
     """
@@ -251,7 +249,6 @@ class ReversibleCredit:
     account: str | None
     credit: OpenCredit
     payment_id: UUID | None
-    allows_partial: bool = True
     surplus_minor: int = 0
     gone_minor: int = 0
     is_part: bool = False
@@ -395,7 +392,6 @@ def _fits(debit: OpenDebit, credit: ReversibleCredit, left_minor: int) -> bool:
     if debit.account and credit.account and debit.account != credit.account:
         return False
     if debit.takes_back is not None:
-        is_part = debit.amount_minor < left_minor and credit.allows_partial
-        return debit.takes_back == credit.statement_line and (is_part or debit.amount_minor == left_minor)
+        return debit.takes_back == credit.statement_line and debit.amount_minor <= left_minor
     # A debit without a reference identifies no payment.
     return debit.amount_minor == left_minor and debit.reference == credit.credit.reference != ""

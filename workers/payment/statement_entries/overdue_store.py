@@ -12,7 +12,6 @@ from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window
@@ -164,8 +163,7 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
                       AND c.part_of IS NULL AND (c.booked_as IS NULL OR c.booked_as IN ('split', 'repayment'))
                       AND c.currency = d.currency
                       AND (d.amount_minor = {left_of_credit_sql("c")}
-                           OR (d.takes_back IS NOT NULL AND d.amount_minor < {left_of_credit_sql("c")}
-                               AND {Gate.ENTRY_KINDS.sql}))
+                           OR (d.takes_back IS NOT NULL AND d.amount_minor < {left_of_credit_sql("c")}))
                       AND d.received_at < statement_timestamp() - make_interval(secs => :grace)
                 ) AS pairs
                 WHERE booked_as IS NULL AND (payment_id IS NULL OR fitting = 1)

@@ -13,7 +13,6 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import CommandFailed
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind
 from workers.messages import ReconcileEntries
@@ -45,7 +44,6 @@ class MatchReturn(Command):
     why: fields.RequiredWhyOption
 
     def execute(self, context: Context) -> Result:
-        context.require_finalized(Gate.PROMISES, "may not book returns from statement entries")
         credit = suspense_store.lock_credits(context.connection, self.bank, [self.line]).get(self.line)
         if credit is None:
             raise CommandFailed(f"bank {self.bank} has no credit {self.line}")

@@ -25,7 +25,6 @@ from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql, has_key_sql, lookup_sql
 from infra.postgres.references import comparable_sql, payments_by_reference_sql
 from infra.postgres.tables import bank_credits, bank_debits, bank_statements, postings
@@ -88,8 +87,7 @@ _IS_REVERSIBLE: Final = filter_sql(
 )
 _REVERSIBLE: Final = f"""
     SELECT credit_id, bank_id, statement_line, {_ACCOUNT} AS account, {_REFERENCE} AS reference,
-           amount_minor, currency, payment_id, surplus_minor, taken_minor, booked_as, part_of,
-           {Gate.ENTRY_KINDS.sql} AS allows_partial
+           amount_minor, currency, payment_id, surplus_minor, taken_minor, booked_as, part_of
     FROM bank_credits WHERE {{which}} AND {_IS_REVERSIBLE} ORDER BY credit_id FOR UPDATE
 """
 _IS_OPEN_DEBIT: Final = filter_sql(
@@ -143,7 +141,6 @@ def _as_reversible(row: Row[Any], parts: Sequence[Row[Any]] = ()) -> ReversibleC
             currency=row.currency,
         ),
         payment_id=row.payment_id,
-        allows_partial=row.allows_partial,
         surplus_minor=row.surplus_minor,
         gone_minor=row.amount_minor - unreversed_minor,
         is_part=row.part_of is not None,
@@ -700,8 +697,7 @@ def unsent_refunds_sql(p: str, by: str = "statement_timestamp()") -> str:
     return f"""(
         SELECT sum({left_of_refund_sql("unsent")}) FROM refunds AS unsent
         WHERE (unsent.shop_id, unsent.order_id) = ({p}.shop_id, {p}.order_id)
-          AND {filter_sql(is_unsent_refund_sql("unsent"))} AND unsent.requested_at <= {by}
-          AND {Gate.PROMISES.sql})"""
+          AND {filter_sql(is_unsent_refund_sql("unsent"))} AND unsent.requested_at <= {by})"""
 
 
 def find_unsent_refunds(
@@ -849,7 +845,7 @@ def mark_own_transfers(
             text(f"""
                 UPDATE {table} AS line SET booked_as = 'own_transfer'
                 WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table]("line")}
-                  AND kind = 'own_transfer' AND cash_account IS NOT NULL AND {Gate.ENTRY_KINDS.sql}
+                  AND kind = 'own_transfer' AND cash_account IS NOT NULL
                   AND EXISTS (SELECT FROM bank_accounts AS a
                               WHERE a.account_key = {comparable_sql("line.counter_account")}
                                 AND a.bank_id || '/' || a.account_key <> line.cash_account)
@@ -861,17 +857,13 @@ def mark_own_transfers(
 
 
 def mark_for_comparison(connection: Connection, table: EntryTable, line_ids: Sequence[UUID]) -> list[UUID]:
-    """
-    Flag the entries in suspense that report our own transfers for reconciliation, and return their ids.
-
-    Nothing is flagged until `migrate --finalize` has run.
-    """
+    """Flag for reconciliation the entries in suspense that report our own transfers; return their ids."""
     return list(
         connection.execute(
             text(f"""
                 UPDATE {table} SET judged_at = NULL
                 WHERE {_ID_OF[table]} = ANY(CAST(:ids AS uuid[])) AND {_IN_SUSPENSE[table](table)}
-                  AND kind IN ('transfer', 'transfer_return') AND {Gate.ENTRY_KINDS.sql}
+                  AND kind IN ('transfer', 'transfer_return')
                 RETURNING {_ID_OF[table]}
             """),
             {"ids": list(line_ids)},

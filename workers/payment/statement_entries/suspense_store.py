@@ -10,7 +10,6 @@ from sqlalchemy import Connection, case, func, select, text, update
 from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_or_booked_sql
-from infra.postgres.deployment import Gate
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.bank_line import CreditKind, DebitKind
@@ -198,8 +197,7 @@ def find_netted(connection: Connection, payment_id: UUID, short_minor: int, *, n
     """
     Return how much of a locked payment's shortage is offset by refunds requested before it was paid.
 
-    The payout worker nets these refunds instead of sending them, which restores the shop's fees. Workers of
-    releases up to schema 0058 send them in full, so nothing counts as offset while one may be running.
+    The payout worker nets these refunds instead of sending them, which restores the shop's fees.
     """
     refunded = connection.execute(
         text(f"""
@@ -207,7 +205,6 @@ def find_netted(connection: Connection, payment_id: UUID, short_minor: int, *, n
                                 THEN {left_of_refund_sql("r")} ELSE 0 END), 0)
             FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
             WHERE r.payment_id = :id AND r.requested_at <= coalesce(p.funded_at, :now)
-              AND {Gate.NETTED_REFUNDS.sql}
         """),
         {"id": payment_id, "now": now},
     ).scalar_one()

@@ -33,14 +33,10 @@ class Awaited:
         self._moved_at = self._logged_at = time.monotonic()
         self._record_at = self._moved_at + _RECORD_SECONDS
 
-    @property
-    def stalled_seconds(self) -> float:
-        return time.monotonic() - self._moved_at
-
-    def look(self, connection: Connection, *, has_queued: Callable[[], bool], with_held: bool) -> int | None:
+    def look(self, connection: Connection, *, has_queued: Callable[[], bool]) -> int | None:
         """Poll the messages: return None while any is outstanding, then the number of events not ingested."""
         keys = [key for retained in self._messages for key in retained.events]
-        outstanding = store.find_not_taken_in(connection, keys, with_held=with_held)
+        outstanding = store.find_not_taken_in(connection, keys)
         before = len(self._messages)
         self._messages = [
             retained for retained in self._messages if not outstanding.isdisjoint(retained.events)
@@ -70,7 +66,7 @@ class Awaited:
             for retained in self._messages
             if sha256(retained.message.delivery.body).digest() in recorded
         ]
-        if found or self.stalled_seconds < _STALL_SECONDS:
+        if found or time.monotonic() - self._moved_at < _STALL_SECONDS:
             return found
         counted = store.find_recorded(connection).counted - self._begun.counted
         return self._messages if counted >= len(self._messages) and not has_queued() else []

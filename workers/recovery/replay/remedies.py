@@ -38,10 +38,9 @@ _TRANSFER_TAKEN: Final = (
     " `resolve --not-paid`. If the bank has paid the lost one, charge that to its seller with `holdfast"
     " clawback add`, book the bank's debit with `holdfast book write-off`, and have the shop repay you"
 )
-_FINALIZE: Final = (
-    "run `holdfast migrate --finalize`. If the bank has paid a refund for the lost event, run `holdfast"
-    " recover import refund`. Otherwise, if the event was accepted before the restore, have the shop send the"
-    " same data under a new event id"
+_REFUSED_BY_GATE: Final = (
+    "if the bank has paid a refund for the lost event, run `holdfast recover import refund`. Otherwise, if"
+    " the event was accepted before the restore, have the shop send the same data under a new event id"
 )
 _REPLAY_AGAIN: Final = "its id was taken after the replay: run `holdfast recover replay`, and look again"
 _MAY_BE_FORGED: Final = (
@@ -53,7 +52,7 @@ NOT_VERIFIED: Final = Decision(
     DiscrepancyKind.NOT_VERIFIED,
     "replay",
     "a relay of an earlier release ran it, and has not looked for displaced events",
-    "upgrade every relay, and run `holdfast recover replay`",
+    "run `holdfast recover replay`",
 )
 
 
@@ -83,7 +82,7 @@ def transfer_with_taken_id(end_to_end_id: str) -> Decision:
 
 def _remedy(finding: UnreproducedEvent) -> str:
     if finding.gate_refusal is not None:
-        return _FINALIZE
+        return _REFUSED_BY_GATE
     if finding.kind is FindingKind.DISPLACED_SINCE:
         return _REPLAY_AGAIN
     if finding.kind is FindingKind.UNAUTHENTICATED:

@@ -23,7 +23,6 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.failpoints import failpoint
 from infra.messaging.ingress import InboundEvent
 from infra.observability.metrics import REPLAYED, REPLAYING
-from infra.postgres.deployment import Gate
 from infra.postgres.polling import poll
 from infra.rabbitmq.amqp import NOT_FOUND
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
@@ -65,7 +64,6 @@ _AGAIN_SECONDS = 1.0
 # Few enough for the broker to confirm within the publish timeout.
 _PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
-_OLD_WORKERS_SECONDS = 30.0
 _COMPARISON_SECONDS = 60.0
 _LONG_WAIT_SECONDS = 1.0
 
@@ -111,7 +109,6 @@ class _Replaying:
         self._put_off: set[SellerKey] = set()
         self._near_until = 0.0
         self._stalled: set[SellerKey] = set()
-        self._awaits_held = True
 
     def run(self) -> None:
         replay = self._replay
@@ -411,14 +408,7 @@ class _Replaying:
 
     def _look(self, awaited: Awaited) -> int | None:
         with self._process.engine.connect() as connection:
-            # An older payout worker ignores a republished withdrawal, and holds it until the replay ends.
-            if awaited.stalled_seconds > _OLD_WORKERS_SECONDS and not Gate.RELEASE_0_9.is_open(connection):
-                self._awaits_held = False
-            return awaited.look(
-                connection,
-                has_queued=lambda: any(map(self._depth, WORK_QUEUES)),
-                with_held=self._awaits_held,
-            )
+            return awaited.look(connection, has_queued=lambda: any(map(self._depth, WORK_QUEUES)))
 
     def _release_for(
         self, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()

@@ -316,16 +316,14 @@ def _has_attempt_sql(condition: str) -> str:
           AND ({condition}) AND NOT {is_set_aside_sql("a.payout_id")} {FENCE})"""
 
 
-def find_not_taken_in(
-    connection: Connection, keys: Sequence[tuple[str, str]], *, with_held: bool = True
-) -> set[tuple[str, str]]:
+def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -> set[tuple[str, str]]:
     """
     Return events, by source and id, that have not arrived or still await their password check or decision.
 
     A request that is set aside is not awaited. One that was booked before the replay reached it is held until
-    a worker has seen the republished message, and is awaited meanwhile only `with_held`.
+    a worker has seen the republished message, and is awaited meanwhile.
     """
-    is_awaited = f"NOT {waits_for_replay('a')} OR :with_held AND {awaits_message_sql('a')}"
+    is_awaited = f"NOT {waits_for_replay('a')} OR {awaits_message_sql('a')}"
     return {
         (row.source, row.id)
         for row in connection.execute(
@@ -340,7 +338,7 @@ def find_not_taken_in(
                        WHERE state = 'checking' AND schedule_id IS NOT NULL AND is_replayed
                          AND NOT {is_set_aside_sql("w.payout_id")})
             """),
-            {"with_held": with_held, **_keys(keys)},
+            _keys(keys),
         )
     }
 

@@ -226,8 +226,8 @@ def _is_ciphertext_booked(
         return True
     if row.rejection is not None:
         return attempt is None and row.rejection["reason"] in _WHATEVER_IS_SEALED
-    # Older workers compared no repeats. Of the other types only a verdict has more than a password inside
-    # `sealed`, and whoever can send it can replace its name at any time.
+    # Earlier releases stored no comparisons. Of the other types only a verdict has more than a password
+    # inside `sealed`, and whoever can send it can replace its name at any time.
     sealed_id = repeats.sealed_id(event)
     if sealed_id is None or attempt is None or attempt.sealed_id in {None, sealed_id}:
         return True

@@ -139,7 +139,11 @@ def _withheld(examined: Examined) -> list[Withheld]:
 
 
 def _refused_by_gate(examined: Examined) -> list[UnreproducedEvent]:
-    """The restore may have undone `migrate --finalize`, so that the lost database had accepted the event."""
+    """
+    Report a rejection that an earlier release stored because its upgrade was not finalized.
+
+    The restore may have undone `migrate --finalize`, so that the lost database had accepted the event.
+    """
     detail = (examined.rejection or {}).get("detail", "")
     if not (examined.in_stream.has_own_row and is_gate_refusal(detail)):
         return []

@@ -3,7 +3,6 @@
 import pytest
 
 from infra import failpoints
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import publish, shown
 from tests.workflow_support.provider_reports import GENERIC, STRIPE, payments
 
@@ -69,17 +68,3 @@ def test_report_lost_in_a_restore_is_republished_with_the_same_ids(connector):
     connector.reader.start()
     assert len(before) == 2
     assert {event.id: event.data for event in publish(connector)} == before
-
-
-def test_reports_wait_while_workers_of_an_earlier_release_may_run(connector):
-    with unfinalized(connector.engine, "0067"):
-        connector.receive("report.csv", GENERIC.encode())
-        assert publish(connector) == []
-    assert len(publish(connector)) == 1
-
-
-def test_only_settlements_with_a_new_entry_kind_wait_for_upgrade_finalization(connector):
-    with unfinalized(connector.engine, "0077"):
-        connector.receive("report.csv", (GENERIC + "cards,s-2,x,refund_reversal,p,5.00,0,5.00,EUR").encode())
-        assert [event.data["settlement_id"] for event in publish(connector)] == ["s-1"]
-    assert [event.data["settlement_id"] for event in publish(connector)] == ["s-2"]

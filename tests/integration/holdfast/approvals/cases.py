@@ -34,6 +34,7 @@ from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedB
 from tests.workflow_support.by_hand import answering_dry_runs
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
+from tests.workflow_support.earlier_releases import overcharged_order
 from tests.workflow_support.events import (
     DESTINATION,
     bank_credited,
@@ -47,7 +48,7 @@ from tests.workflow_support.events import (
     order_postponed,
     refund_requested,
 )
-from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, unfinalized
+from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from tests.workflow_support.iso_connector import PROFILE
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import ReturnCredit
@@ -408,11 +409,7 @@ def a_provider(world):
 @case("provider correct")
 def a_refund_that_0_3_charged_twice(world):
     shop = CardShop(world.harness)
-    with unfinalized(world.harness.engine, "0077"):
-        shop.settle(line("payment", order := shop.order()))
-        shop.settle(line("refund", order, -3_000))
-        world.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
-    return shop.id, order["order_id"]
+    return shop.id, overcharged_order(shop)["order_id"]
 
 
 @case("provider match")

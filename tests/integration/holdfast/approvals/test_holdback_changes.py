@@ -3,7 +3,6 @@
 import pytest
 
 from tests.integration.holdfast.approvals.cases import World
-from tests.workflow_support.harness import unfinalized
 
 SHOP_OPTIONS = "--minimum 50 --holdback 1000 --holdback-bps 500 --holdback-days 30"
 SELLER_OPTIONS = "s-1 --holdback 2000 --holdback-bps 600"
@@ -87,7 +86,7 @@ def test_sellers_overrides_leave_the_other_shop_terms_in_effect(staff, limits):
     assert staff.unapproved() == set()
 
 
-def test_invalid_terms_and_terms_before_upgrade_finalization_are_refused(staff):
+def test_invalid_terms_are_refused(staff):
     limits = Limits(staff)
     for options, problem in {
         "--holdback-bps 500": "needs --holdback-days",
@@ -100,6 +99,4 @@ def test_invalid_terms_and_terms_before_upgrade_finalization_are_refused(staff):
         ran = limits.run(options)
         assert ran.exit_code == 2, ran.err
         assert problem in ran.err, ran.err
-    with unfinalized(staff.harness.engine, "0084"):
-        assert "migrate --finalize" in limits.run("--holdback 100").err
     assert limits.terms_of() == [None] * 4

@@ -33,10 +33,9 @@ def test_delivery_wakes_an_idle_consumer_which_then_polls_briefly(url, idle):
     assert call().result(TIMEOUT_SECONDS) is None
 
 
-@pytest.mark.parametrize("end", [lambda broker: broker.stop(), lambda broker: broker.leave([QUEUE])])
-def test_stopping_or_leaving_the_queue_wakes_an_idle_consumer(idle, end):
+def test_stopping_wakes_an_idle_consumer(idle):
     broker, consumer, call = idle
     waiting = call()
     wait_until(lambda: consumer.connected)
-    end(broker)
+    broker.stop()
     assert waiting.result(TIMEOUT_SECONDS) is None

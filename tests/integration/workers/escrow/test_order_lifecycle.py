@@ -149,21 +149,6 @@ def test_a_partial_chargeback_returns_its_share_of_a_splits_fee(harness, clock):
     assert noticed_by(harness, change, shop=shop) == {"holds_are_splits", "fees_are_of_the_terms"}
 
 
-def test_split_fees_cancellations_and_new_shop_terms_need_a_finalized_upgrade(harness):
-    shop = a_shop(harness)
-    unpaid = held_order(harness, shop, funded=False)
-    order = order_data()
-    order["splits"][0]["fee"] = 1
-    with unfinalized(harness.engine, "0067"):
-        assert refusal(harness.send_orders(order_paid(shop, order))) == ("order.rejected", "invalid_data")
-        emitted = harness.send_buyer_requests(order_cancelled(shop, unpaid))
-        assert refusal(emitted) == ("cancellation.rejected", "invalid_data")
-        for terms in ({"period_starts": "delivery"}, {"refund_days": 1}):
-            with pytest.raises(CommandFailed, match="migrate --finalize"):
-                execute(harness, UpdateShop(shop=shop, **terms))
-    assert types(harness.send_orders(order_paid(shop, order))) == ["order.held"]
-
-
 # Periods that start at delivery.
 
 

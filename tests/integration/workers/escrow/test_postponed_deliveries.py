@@ -49,7 +49,6 @@ from workers.escrow.postponements import commands
 from workers.escrow.postponements.commands import EndPostponement
 from workers.ordering.handlers import record_failure
 from workers.ordering.store import delete_processed_events
-from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["clock", "engine"]
 
@@ -222,11 +221,9 @@ def test_a_postponement_is_rejected_with_its_reason(harness, clock, shop):
     assert postponed(harness, shop, order, 120) == {SELLER: in_days(harness, 123)}
 
 
-def test_postponement_option_needs_a_finalized_upgrade_and_applies_to_existing_holds(harness):
+def test_postponement_option_applies_to_existing_holds(harness):
     shop = a_shop(harness, period_starts="delivery")
     order = held_order(harness, shop)
-    with unfinalized(harness.engine, "0143"), pytest.raises(CommandFailed, match="migrate --finalize"):
-        execute(harness, UpdateShop(shop=shop, postpone_days=10))
     change_terms(harness, shop, postpone_days=10)
     assert postponed(harness, shop, order, 40) == {SELLER: in_days(harness, 43)}
 

@@ -2,7 +2,6 @@
 
 import base64
 import secrets
-import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -17,14 +16,8 @@ from infra.keys.own import ensure_own_keys
 from infra.keys.vault import open_vault
 from infra.postgres.deployment import ensure_day_length
 from infra.postgres.engine import create_database_engine
-from infra.postgres.revisions import head_revision
-from infra.rabbitmq.publisher import Publisher
-from infra.rabbitmq.topology import PAYMENT_INTAKE
 from infra.settings import Settings, load_settings
-from workers.payment.bank_events import BANK_QUEUES
-from workers.payment.bank_queue_handover import borrow_bank_queues
-from workers.payment.worker import declare_actors
-from workers.runtime.process import WrongDeployment, assemble, await_deployment
+from workers.runtime.process import WrongDeployment, await_deployment
 from workers.runtime.readiness import database_problem
 
 
@@ -84,30 +77,6 @@ def test_startup_waits_for_a_table_locked_by_a_migration(engine: Engine, setting
         await_deployment(impatient, settings)
     impatient.dispose()
     assert "55P03" in lines[0]["because"]
-
-
-def test_payment_worker_consumes_bank_events_until_the_upgrade_is_finalized(
-    engine: Engine, settings: Settings
-) -> None:
-    """
-    During an upgrade the `bank-events` worker may not be running yet. After finalization the
-    payment worker's database login may no longer book bank events.
-    """
-    publisher = Publisher(str(settings.broker_url), name="test")
-    process = assemble(settings, engine, publisher)
-    declare_actors(process)
-    stopping = threading.Event()
-    with engine.begin() as connection:
-        connection.execute(text("UPDATE deployment SET oldest_code = NULL"))
-    [watching] = borrow_bank_queues(process, stopping)
-    assert process.broker.queues == {PAYMENT_INTAKE, *BANK_QUEUES}
-    watching.start()
-    with engine.begin() as connection:
-        connection.execute(text("UPDATE deployment SET oldest_code = :now"), {"now": head_revision()})
-    watching.join(30)
-    assert process.broker.queues == {PAYMENT_INTAKE}
-    assert list(borrow_bank_queues(process, stopping)) == []
-    publisher.close()
 
 
 def test_wrong_encryption_key_fails_startup_and_readiness(engine: Engine, settings: Settings) -> None:

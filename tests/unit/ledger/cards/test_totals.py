@@ -111,10 +111,6 @@ def test_sellers_bear_the_amount_returned_to_the_buyer_once(
     assert position.excess_minor == shop_bears
 
 
-def test_refund_does_not_make_an_underpaid_order_paid_before_upgrade_finalization():
-    assert not Totals(100_00, 60_00, 40_00, 0, may_be_short=False).is_paid
-
-
 @pytest.mark.parametrize(
     ("facts", "deducted", "expected"),
     [

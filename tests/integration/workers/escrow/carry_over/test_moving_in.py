@@ -18,7 +18,6 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
 from tests.workflow_support.events import fresh, statement_closed, statement_data
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.shop_books import assert_books_agree
 from tests.workflow_support.shops import HandlerShop
 from workers.escrow.carry_over.commands import CarryOverBalances
@@ -235,12 +234,6 @@ def test_total_row_is_refused_and_a_zero_balance_is_skipped(shop):
         shop.carry_over(entry, ann="1", bob="2", everyone="3")
     assert shop.carry_over(entry, ann="1", bob="2", cy="0")["skipped"] == 1
     assert shop.events("credit.accepted").keys() == {"ann", "bob"}
-
-
-def test_carry_over_is_refused_until_the_upgrade_is_finalized(shop):
-    entry = shop.entry(100)
-    with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="migrate --finalize"):
-        shop.carry_over(entry, ann="1")
 
 
 def test_carry_over_in_production_needs_a_shop_wide_daily_limit(shop):

@@ -8,7 +8,7 @@ import pytest
 from sqlalchemy import text
 
 from accounting.audit.run import run_audit
-from accounting.errors import BadUsage, CommandFailed
+from accounting.errors import BadUsage
 from tests.integration.workers.escrow.disputes.fee_support import (
     assert_all_agree,
     move,
@@ -30,7 +30,6 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import CancelRefund
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.disputes.commands import LostRefund, RequestRefund, ResolveDispute, adopt_refund
@@ -302,28 +301,6 @@ def test_the_audit_notices_a_changed_fee(harness):
     }
 
 
-def test_named_fee_is_refused_until_finalized_without_consuming_the_id(harness):
-    shop = new_shop(harness, by_card=False)
-    [order] = sell(shop, (*PARCEL, DEAR))
-    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
-
-    def ask():
-        events = (
-            refund(shop, order, POSTAGE, refund_id="r-1"),
-            dispute_resolved(shop.id, "d-1", {order["order_id"]: DEAR}),
-        )
-        return harness.send_buyer_requests(*events)
-
-    with unfinalized(harness.engine, "0138"):
-        refusals = {(answer.type, answer.data["reason"], answer.data["detail"]) for answer in ask()}
-    why = "invalid_data", "refunds: `fee` is not supported until Holdfast's upgrade is finalized"
-    assert refusals == {("refund.rejected", *why), ("dispute.rejected", *why)}
-    ask()
-    shop.release(order)
-    assert shop.has(order["order_id"]) == 90_00
-    assert_all_agree(shop)
-
-
 def test_operators_can_name_the_fee_for_a_closed_shop(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, (*PARCEL, DEAR))
@@ -354,12 +331,6 @@ def test_repeating_imported_refund_with_fee_is_not_rejected_or_charged_twice(har
         currency=shop.currency,
         fees={id_: 8_00},
     )
-    with (
-        unfinalized(harness.engine, "0138"),
-        pytest.raises(CommandFailed, match="upgrade is finalized"),
-        harness.transactions.begin("import") as work,
-    ):
-        adopt_refund(work, lost)
     with harness.transactions.begin("import") as work:
         assert adopt_refund(work, lost)
     answers = harness.send_buyer_requests(refund(shop, order, POSTAGE, refund_id="r-1"))

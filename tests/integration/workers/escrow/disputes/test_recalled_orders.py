@@ -27,7 +27,6 @@ from tests.workflow_support.events import (
     order_delivered,
     refund_requested,
 )
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.commands import CancelOrder
 from workers.payment.statement_entries.commands import ReturnCredit, UndoMatch
 from workers.payout.refunds.commands import RetryRefund
@@ -203,10 +202,3 @@ def test_reversed_card_order_can_be_cancelled_unless_it_was_charged_back(harness
     answer = cancels(harness, cards.id, order)
     expected = ("already_resolved", "refunded") if how == "chargeback" else ("order.closed", "cancelled")
     assert (answer, *outcome(harness, cards.id, order)) == (*expected, None, 0, 0)
-
-
-def test_recalled_order_cannot_be_cancelled_until_the_upgrade_is_finalized(harness, shop):
-    charged_back(harness, order := held_order(harness, shop))
-    with unfinalized(harness.engine, "0090"):
-        assert cancels(harness, shop, order) == "invalid_data"
-    assert cancels(harness, shop, order) == "order.closed"

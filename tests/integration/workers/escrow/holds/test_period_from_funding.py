@@ -33,7 +33,6 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_delivered, order_paid
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import unfinalized
 from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.recovery.replay.store import find_due_holds
@@ -252,8 +251,3 @@ def test_period_start_at_funding_cannot_be_combined_with_announced_funding(harne
     ):
         with pytest.raises(CommandFailed, match="--funding announced releases without one"):
             execute(harness, command)
-
-
-def test_option_to_start_the_hold_period_at_funding_is_refused_until_the_upgrade_is_finalized(harness):
-    with unfinalized(harness.engine, "0090"), pytest.raises(CommandFailed, match="migrate --finalize"):
-        a_shop(harness, period_starts="funding")

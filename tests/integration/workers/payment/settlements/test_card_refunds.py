@@ -21,8 +21,9 @@ from tests.integration.workers.payment.settlements.card_support import (
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
+from tests.workflow_support.earlier_releases import paired
 from tests.workflow_support.events import an_event, fresh, order_data, order_paid, refund_requested
-from tests.workflow_support.harness import Harness, database_engine, unfinalized
+from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.shop_books import assert_books_agree
 from workers.escrow.card_orders.commands import CancelRefund, CorrectCardOrder
 from workers.escrow.clawbacks.booking import make_clawbacks
@@ -349,7 +350,7 @@ def overcharges(shop):
         return [(row["twice"], row["remedy"]) for row in find_overcharges(connection, shop.id)]
 
 
-# The events that the previous release booked, the seller's balance, the overcharge, and the right balance.
+# The events that 0.3.1 booked, the seller's balance, the overcharge, and the right balance.
 _PAIRED = {
     "recorded afterwards": ([("refund", 3_000), ("request", 3_000)], 4_000, 3_000, 7_000),
     "two lines": ([("request", 5_000), ("refund", 3_000), ("refund", 2_000)], 0, 5_000, 5_000),
@@ -364,9 +365,9 @@ _PAIRED = {
 @pytest.mark.parametrize("case", _PAIRED)
 def test_order_deducted_twice_by_an_older_version_is_listed_and_correctable(shop, case):
     steps, had, twice, right = _PAIRED[case]
-    with unfinalized(shop.harness.engine, "0077"):
-        order = paid(shop)
-        correct_one = paid(shop, s_2=10_000)
+    order = paid(shop)
+    correct_one = paid(shop, s_2=10_000)
+    with paired(shop, order), paired(shop, correct_one):
         shop.settle(line("chargeback", correct_one, -1_000))
         for kind, minor in steps:
             if kind == "request":
@@ -375,9 +376,7 @@ def test_order_deducted_twice_by_an_older_version_is_listed_and_correctable(shop
                 shop.release(order)
             else:
                 shop.settle(line(kind, order, -minor))
-        correct = CorrectCardOrder(shop=shop.id, order=order["order_id"], why="not compensated")
-        with pytest.raises(CommandFailed, match="--finalize"):
-            shop.command(correct)
+    correct = CorrectCardOrder(shop=shop.id, order=order["order_id"], why="not compensated")
 
     shop.scan()
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
@@ -399,8 +398,8 @@ def test_order_deducted_twice_by_an_older_version_is_listed_and_correctable(shop
 @pytest.mark.parametrize("account", ["held", "available"])
 def test_overcharge_goes_to_the_shop_if_it_has_already_compensated_the_seller(new_shop, account):
     shop = new_shop(refund_days=30)
-    with unfinalized(shop.harness.engine, "0077"):
-        order = paid(shop)
+    order = paid(shop)
+    with paired(shop, order):
         if account == "available":
             shop.release(order)
         shop.settle(line("refund", order, -3_000))
@@ -413,17 +412,23 @@ def test_overcharge_goes_to_the_shop_if_it_has_already_compensated_the_seller(ne
     assert overcharges(shop) == []
 
 
-def test_report_entries_left_unbooked_before_upgrade_are_booked_on_its_finalization(shop):
-    with unfinalized(shop.harness.engine, "0077"):
-        lost = paid(shop)
-        captured = shop.order(splits={"s-2": 10_000})
-        failed = paid(shop, s_3=10_000)
-        shop.settle(
-            line("chargeback", lost, -10_000), *(line("payment", captured, n) for n in (6_000, 4_001))
-        )
+def test_report_entries_that_pairing_left_unbooked_are_booked_by_the_overdue_scan(shop):
+    lost = paid(shop)
+    captured = shop.order(splits={"s-2": 10_000})
+    failed = paid(shop, s_3=10_000)
+    with paired(shop, lost), paired(shop, failed):
+        # Pairing left payments in parts open, as any release leaves the lines of an unknown order.
+        parts = [line("payment", captured, minor, reference="unknown") for minor in (6_000, 4_001)]
+        shop.settle(line("chargeback", lost, -10_000), *parts)
         shop.settle(line("refund", failed, -3_000), line("other", failed, 3_000), line("fee", gross=1))
-        assert of(shop) == {"held": 10_000}
-        assert shop.credited(captured) == [0]
+    shop.harness.execute(
+        "UPDATE settlement_lines SET order_reference = :reference"
+        " WHERE (provider, order_reference) = (:provider, 'unknown')",
+        reference=captured["provider_reference"],
+        provider=shop.provider,
+    )
+    assert of(shop) == {"held": 10_000}
+    assert shop.credited(captured) == [0]
     shop.scan()
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
     shop.harness.run()

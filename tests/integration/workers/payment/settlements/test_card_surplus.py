@@ -6,7 +6,6 @@ from tests.integration.workers.payment.settlements.card_support import emitted, 
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import audit_findings, line, parts_of, provider_settled
 from tests.workflow_support.events import fresh, order_paid
-from tests.workflow_support.harness import unfinalized
 from workers.query.trace.order_history import trace_order
 
 
@@ -136,13 +135,3 @@ def test_surplus_booked_together_with_its_refund_is_reported_as_zero(shop, kind)
     shop.scan()
     assert shop.credited(order) == [4_000]
     assert surplus_events(shop)[-1:] == [0]
-
-
-def test_surplus_event_is_not_emitted_until_the_upgrade_is_finalized(shop):
-    order = shop.order(4_000)
-    with unfinalized(shop.harness.engine, "0138"):
-        shop.settle(line("payment", order, 4_350))
-        assert status(shop, order)["surplus"] == 350
-        assert surplus_events(shop) == []
-    shop.settle(line("refund", order, -100))
-    assert reported_surplus(shop, order) == 250

@@ -13,7 +13,6 @@ from msgspec import structs
 from sqlalchemy import text
 
 from accounting.audit.run import CHECKS
-from infra.postgres.deployment import require_this_code
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line, loss_assigned
 from tests.workflow_support.events import (
@@ -258,12 +257,12 @@ def test_dispute_predating_upgrade_also_charges_other_sellers_until_loss_is_assi
     harness = cart.harness
     cart.shop.deposit(10_000)
     cart.refund(3_000)
-    harness.execute("UPDATE deployment SET oldest_code = '0115'")
     before = harness.value("SELECT clock_timestamp()")
     if not is_replayed:
         cart.open("a")
-    with harness.engine.begin() as connection:
-        require_this_code(connection)
+        # Releases before 0.6 recorded no sellers.
+        harness.execute("DELETE FROM losses WHERE shop_id = :shop", shop=cart.shop.id)
+    harness.execute("UPDATE deployment SET disputes_direct_since = clock_timestamp()")
     if is_replayed:
         later = Cart(harness)
         harness.execute(REPLAY, at=before)

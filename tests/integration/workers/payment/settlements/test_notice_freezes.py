@@ -8,6 +8,8 @@ import pytest
 from msgspec import structs
 
 from ledger.cards.cases import reduce_lines
+from ledger.ids import new_id
+from schemas.outgoing import NoticeAccepted
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,
     of,
@@ -25,9 +27,10 @@ from tests.workflow_support.events import (
     order_paid,
     register_signers,
 )
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.escrow.intake import receive_escrow_events
+from workers.escrow.notices.store import insert_notice
+from workers.runtime.intake import deduplicate_events
 
 A = {"a": 6_000}
 B = {"b": 4_000}
@@ -208,15 +211,26 @@ def test_money_from_a_cancelled_refund_stays_frozen_if_the_hold_is_disputed(shop
     assert of(shop, "a") == {"held": 6_000}
 
 
-def test_dispute_notice_freezes_no_hold_until_the_upgrade_is_finalized(shop, order):
-    early = shop.order_data(splits={"c": 10_000})
-    with unfinalized(shop.harness.engine, "0147"):
-        shop.notify(early, "y", "dispute open", 6_000)
-        shop.harness.send_orders(order_paid(shop.id, early))
-        shop.notify(order, "x", "dispute open", 6_000, shares=A)
-        scan(shop)
-        assert frozen(shop) == ""
-        assert "upgrade" in answer(shop)["warning"]
+def test_overdue_scan_applies_the_notices_that_were_stored_during_the_upgrade_to_0_10(shop, order):
+    early = shop.order(splits={"c": 10_000})
+    notices = (
+        notice_reported(shop.id, early, "y", "dispute open", 6_000),
+        notice_reported(shop.id, order, "x", "dispute open", 6_000, shares=A),
+    )
+    with shop.harness.transactions.begin("test") as work:
+        answer_ids = [new_id() for _ in notices]
+        deduplicate_events(work, notices, answer_ids=lambda _: answer_ids, rejection=lambda *_: None)
+        for notice, answer_id in zip(notices, answer_ids, strict=True):
+            insert_notice(work.connection, notice, notice.data, sent_at=work.now, now=work.now)
+            accepted = NoticeAccepted(case_id=notice.data.case_id, order_id=None, event_id=notice.envelope.id)
+            work.emit(answer_id, shop.id, accepted)
+    # The other one had preceded its order.
+    shop.harness.execute(
+        "UPDATE card_notices SET order_id = :id WHERE (shop_id, case_id) = (:shop, 'x')",
+        id=order["order_id"],
+        shop=shop.id,
+    )
+    assert frozen(shop) == ""
     scan(shop)
     assert frozen(shop) == "ac"
 

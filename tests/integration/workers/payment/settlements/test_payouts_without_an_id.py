@@ -8,7 +8,6 @@ from accounting.errors import CommandFailed
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh, order_data, order_paid
-from tests.workflow_support.harness import unfinalized
 from workers.payment.settlements.commands import AddProvider, MatchSettlement, ResolveLine
 from workers.query.receipts.settlements import find_settlements
 
@@ -168,8 +167,6 @@ def test_repeated_provider_payout_credited_before_its_report_costs_the_shop_noth
 def test_failed_provider_payout_is_offset_by_its_repeat_only_once(shop):
     other = shop.order(500)
     _, pay = repeat_after_its_credit(shop, line("payment", other), line("fee", gross=-500))
-    with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="--finalize"):
-        shop.command(pay)
     execute(shop.harness, pay)
     with pytest.raises(CommandFailed, match="waits for no bank entry"):
         execute(shop.harness, pay)

@@ -17,7 +17,6 @@ from tests.workflow_support.banks import ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
-from tests.workflow_support.harness import unfinalized
 from workers.query.receipts.settlements import find_open_lines
 
 
@@ -51,8 +50,11 @@ def test_overdue_scan_funds_an_underpaid_order_whose_shortage_equals_an_earlier_
     order = shop.order()
     shop.settle(line("payment", order))
     shop.settle(line("capture_reversal", order, -4_000))
-    with unfinalized(shop.harness.engine, "0090"):
-        request(shop, order, 4_000)
+    # Up to 0.4.0 the request funded nothing. An order without `card_rest_minor` is left alone in that way.
+    set_rest = "UPDATE payments SET card_rest_minor = :minor WHERE order_id = :id"
+    shop.harness.execute(set_rest, minor=None, id=order["order_id"])
+    request(shop, order, 4_000)
+    shop.harness.execute(set_rest, minor=6_000, id=order["order_id"])
     assert shop.credited(order) == [0]
     assert audit_findings(shop.harness.engine) == {}
     scan(shop)

@@ -2,9 +2,8 @@
 
 from tests.integration.command_support.client_accounts import BY_TWO
 from tests.integration.conftest import harness
-from tests.workflow_support.cards import CardShop, line
-from tests.workflow_support.events import refund_requested
-from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.cards import CardShop
+from tests.workflow_support.earlier_releases import overcharged_order
 
 # Overrides this pool's fixtures, whose bank settles nothing.
 __all__ = ["harness"]
@@ -12,10 +11,7 @@ __all__ = ["harness"]
 
 def test_two_operators_correct_an_overcharge_and_cancel_the_rest_of_its_refund(cli, harness):
     shop = CardShop(harness, currency="EUR")
-    with unfinalized(harness.engine, "0077"):
-        shop.settle(line("payment", order := shop.order()))
-        shop.settle(line("refund", order, -3_000))
-        harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 5_000}, refund_id="r-1"))
+    order = overcharged_order(shop, 5_000, refund_id="r-1")
 
     assert cli("provider", "overcharges", "--json").json == [
         {"shop": shop.id, "order": order["order_id"], "currency": "EUR", "amount": 10_000}

@@ -15,7 +15,6 @@ from tests.integration.workers.query.query_support import query_tools, send_quer
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import fresh, refund_requested
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.shop_books import assert_books_agree, read_events
 from tests.workflow_support.shops import HandlerShop
 from workers.escrow.card_orders.commands import CancelRefund
@@ -302,13 +301,14 @@ def test_each_seller_of_a_cart_has_their_own_refund_or_chargeback_in_any_order(c
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_provider_refund_counts_as_a_clawback_before_the_upgrade_is_finalized(harness, cards, is_released):
+def test_provider_refund_that_was_booked_before_0_8_counts_as_a_clawback(harness, cards, is_released):
     periods = Periods(cards)
     order = paid(cards)
     if is_released:
         cards.release(order)
-    with unfinalized(harness.engine, "0125"):
-        cards.settle(line("refund", order, -100_00))
+    # Those releases booked a refund line as they booked a chargeback.
+    cards.settle(refund := line("chargeback", order, -100_00))
+    harness.execute("UPDATE settlement_lines SET kind = 'refund' WHERE line_id = :id", id=refund["line_id"])
     assert periods.close() == SALE | {"clawbacks": 100_00}
     cards.settle(line("refund_reversal", order, 100_00))
     cards.release(order)

@@ -6,6 +6,7 @@ import pytest
 from sqlalchemy import text
 
 from schemas.inbound import INBOUND
+from schemas.reasons import Reason
 from tests.integration.workers.payout.identity.passwords.replay_steps import in_doubt, poll, replaying, scan
 from tests.integration.workers.recovery.replay.lost_stream import Stream, deliver, verify
 from tests.unit.schemas.schema_examples import VALID_DATA
@@ -15,10 +16,11 @@ from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, loss_assigned
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, an_event, fresh, order_data, order_paid
-from tests.workflow_support.harness import ask_about_ended, unfinalized
+from tests.workflow_support.harness import ask_about_ended
 from tests.workflow_support.links import enable_page, link_requested
 from tests.workflow_support.schedules import allow_schedules
 from workers.escrow.disputes.refunds import refund_key_of
+from workers.escrow.disputes.working_set import rejection_of
 from workers.ordering.decisions import AWAITED_QUEUES
 from workers.ordering.replay_store import find_all_processed_until
 from workers.payout.bank_reports.recalled_payments import compare_payees
@@ -31,8 +33,11 @@ from workers.recovery.replay.finding_store import find_open_findings, record_ver
 from workers.recovery.replay.remedies import NOT_VERIFIED, REMEDIES, to_decision
 from workers.recovery.replay.store import find_newest_replay, give_up_replay
 from workers.recovery.restore_reconciliation import find_decisions
+from workers.refusals import Refused
+from workers.runtime.intake import deduplicate_events, refuse_keeping_key
 
 NEW = "an entirely new one"
+STORED_FEE_REFUSAL = "refunds: `fee` is not supported until Holdfast's upgrade is finalized"
 REPLAYED = sorted(type_ for type_, model in INBOUND.items() if model.HANDLING.replay)
 
 
@@ -252,12 +257,20 @@ def test_lost_refund_rejected_only_because_the_restore_undid_an_upgrade_is_repor
     deliver(harness, sent.dispute_opened(market.shop, order, dispute_id="d-1"))
     lost = [sent.refund_requested(market.shop, order, part), sent.dispute_resolved(market.shop, "d-1", part)]
     too_much = sent.refund_requested(market.shop, order, {market.b: 5_001})
-    with unfinalized(harness.engine, "0138"):
-        findings = run(market, [*lost, lost[0], too_much], [])
+    stream = Stream(harness)
+    stream.lose(*lost, lost[0], too_much)
+    with replaying(harness):
+        # An earlier release has begun the replay, and stored these answers.
+        refused = Refused(Reason.INVALID_DATA, STORED_FEE_REFUSAL)
+        with harness.transactions.begin("test") as work:
+            deduplicate_events(work, lost, answer_ids=lambda _: [None, None], rejection=rejection_of)
+            refuse_keeping_key(work, [(event, refused) for event in lost], rejection_of)
+        findings = stream.replay(is_automatic=True)
+    poll(harness)
     assert [finding.lost.event_id for finding in findings] == [event.envelope.id for event in lost]
     for decision in (to_decision(finding, {}) for finding in findings):
         assert "rejected in the replay: refunds: `fee` is not supported" in decision.detail
-        assert "migrate --finalize" in decision.remedy
+        assert "under a new event id" in decision.remedy
 
     for event in lost:
         deliver(harness, with_id(event, fresh("e")))

@@ -3,7 +3,6 @@
 import json
 import threading
 from collections.abc import Iterator
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from time import monotonic
@@ -26,10 +25,9 @@ from infra.rabbitmq.topology import KEPT_FOR_A_DAY, RETAINED_QUEUES
 from infra.settings import Settings
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
-from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, unfinalized
+from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from workers.ordering.replay_store import find_all_processed_until, find_release_limit
 from workers.recovery.replay import extent as replay_extent
-from workers.recovery.replay import runner
 from workers.recovery.replay import store as replays
 from workers.recovery.replay.finding_store import find_open_findings
 from workers.recovery.replay.lease import Lease, ReplayStopped
@@ -369,29 +367,21 @@ def test_replay_republishes_an_undecided_withdrawal_whether_or_not_it_is_funded(
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("is_finalized", [False, True])
-def test_replay_keeps_awaiting_an_undecided_withdrawal_only_if_the_upgrade_is_finalized(
-    site, harness, monkeypatch, is_finalized
-):
-    """
-    No worker reads the queue in this test. To the relay this looks like a worker of version 0.8,
-    which ignores the republished withdrawal.
-    """
-    monkeypatch.setattr(runner, "_OLD_WORKERS_SECONDS", 0.0)
+def test_replay_keeps_awaiting_an_undecided_withdrawal(site, harness):
+    """No worker reads the queue in this test."""
     a_held_withdrawal(site, harness, available=100)
     request_replay(site)
     stopping = threading.Event()
     looks = []
 
     @event.listens_for(site.engine, "before_cursor_execute")
-    def stop_after_three_looks(_connection, _cursor, _statement, parameters, *_):
-        if "with_held" in parameters:
-            looks.append(parameters)
+    def stop_after_three_looks(_connection, _cursor, statement, *_):
+        if "AS g (source, id)" in statement and "pending_events" in statement:
+            looks.append(statement)
         if len(looks) == 3:
             stopping.set()
 
-    with nullcontext() if is_finalized else unfinalized(site.engine, "0131"):
-        assert replay_next(site.process, stopping) != is_finalized
+    assert not replay_next(site.process, stopping)
     site.write("DELETE FROM replays")
     harness.run()
 

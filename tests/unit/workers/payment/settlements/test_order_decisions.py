@@ -390,7 +390,7 @@ def test_legacy_pairing_rule_updates_the_credited_amount_after_each_report_entry
 def test_legacy_pairing_rule_sends_an_unmatched_report_entry_to_review(order, line):
     change, [(left, reason)] = change_order(order, [line])
     assert (change.effects, left) == ((), line)
-    assert ("cancelled" if order.totals.is_cancelled else "previous release's rule") in reason
+    assert ("cancelled" if order.totals.is_cancelled else "earlier release's rule") in reason
 
 
 @pytest.mark.parametrize(

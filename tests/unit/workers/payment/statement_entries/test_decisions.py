@@ -121,7 +121,7 @@ def a_debit(number: int, amount: int, *, named: str | None = None, account: str 
 
 
 def reversible(
-    number: int, left: int, *, pays: int | None = None, account: str | None = None, parted: bool = True
+    number: int, left: int, *, pays: int | None = None, account: str | None = None
 ) -> ReversibleCredit:
     paid = None if pays is None else UUID(int=pays)
     return ReversibleCredit(
@@ -130,7 +130,6 @@ def reversible(
         account=account,
         credit=a_credit(number, amount=left),
         payment_id=paid,
-        allows_partial=parted,
     )
 
 
@@ -143,7 +142,6 @@ def taken(debits: list[OpenDebit], credits_: list[ReversibleCredit]) -> list[tup
 def test_debit_naming_a_credit_reverses_at_most_its_remainder() -> None:
     debits = [a_debit(1, 40, named="line-9"), a_debit(2, 61, named="line-9"), a_debit(3, 60, named="line-9")]
     assert taken(debits, [reversible(9, 100, pays=5)]) == [(1, 9), (3, 9)]
-    assert taken(debits[:1], [reversible(9, 100, pays=5, parted=False)]) == []
 
 
 def test_debit_naming_no_credit_reverses_an_equal_credit_only_if_unambiguous() -> None:

@@ -30,9 +30,9 @@ def scan(harness):
     harness.run()
 
 
-def awaited(harness, event, **options):
+def awaited(harness, event):
     with harness.engine.connect() as connection:
-        return bool(find_not_taken_in(connection, [event.key], **options))
+        return bool(find_not_taken_in(connection, [event.key]))
 
 
 def replay(harness, *events):
