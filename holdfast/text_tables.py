@@ -91,7 +91,7 @@ def _narrow(columns: Sequence[_Column], available: int) -> None:
 def _row_lines(cells: Sequence[str], columns: Sequence[_Column]) -> Iterator[str]:
     wrapped = [_wrap(cell, column.width) for cell, column in zip(cells, columns, strict=False)]
     for parts in zip_longest(*wrapped, fillvalue=""):
-        yield (_MARGIN + _GAP.join(map(_Column.align, columns, parts))).rstrip()
+        yield (_MARGIN + _GAP.join(map(_Column.align, columns, parts, strict=False))).rstrip()
 
 
 def _wrap(text: str, width: int) -> list[str]:
