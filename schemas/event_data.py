@@ -19,7 +19,9 @@ AGENT_ID_PREFIXES: Final = ("page-", "schedule-")
 class Strict(BaseModel):
     """A base model: immutable, no type coercion, no unknown fields, and no input values in errors."""
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid", hide_input_in_errors=True)
+    model_config = ConfigDict(
+        frozen=True, strict=True, extra="forbid", hide_input_in_errors=True, defer_build=True
+    )
 
 
 class EventData(Strict):

@@ -27,7 +27,7 @@ from schemas.told import OutgoingData
 
 
 class HeldPart(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid")
+    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
     hold_id: str
     seller_id: str
     amount: int
@@ -637,7 +637,7 @@ class DeliveryOverdue(OutgoingData):
 
 
 class PostponedHold(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid")
+    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
     hold_id: str
     seller_id: str
     release_at: Moment

@@ -6,5 +6,5 @@ from pydantic import BaseModel, ConfigDict
 
 
 class OutgoingData(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid")
+    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
     TYPE: ClassVar[str]

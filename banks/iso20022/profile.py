@@ -156,7 +156,7 @@ RetentionDays = Annotated[int, Field(ge=30, le=36_500)]
 
 
 class _Part(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
+    model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True, defer_build=True)
 
 
 class Bank(_Part):

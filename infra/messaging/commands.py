@@ -12,7 +12,7 @@ class MalformedCommand(ValueError):
 
 
 class Command(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid")
+    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
     NAME: ClassVar[str]
 
 
