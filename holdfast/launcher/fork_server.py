@@ -37,8 +37,8 @@ _START_UP_PREFIXES: Final = (
 # Reserves the memory in which /proc shows a child's environment.
 _PADDING_VARIABLE: Final = "HOLDFAST_FORK_PADDING"
 _PADDING_BYTES: Final = 32_768
-# Libraries import these at first use, which is after the fork.
-_IMPORTED_LATE: Final = ("sqlalchemy.dialects.postgresql.psycopg",)
+# These are imported at first use, which is after the fork.
+_IMPORTED_LATE: Final = ("sqlalchemy.dialects.postgresql.psycopg", "httpx", "joserfc.jwe", "schwifty")
 # The addresses at which the arguments and the environment begin and end, in /proc/self/stat after the name.
 _ADDRESS_FIELDS: Final = slice(45, 49)
 _PR_SET_PDEATHSIG: Final = 1

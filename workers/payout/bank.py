@@ -14,7 +14,6 @@ from http import HTTPStatus
 from typing import Literal, Protocol
 from urllib.parse import quote
 
-import httpx
 import structlog
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
 
@@ -81,7 +80,7 @@ class Bank(Protocol):
 
 class _Answer(BaseModel):
     # Unknown fields are ignored: a bank may send more than we read.
-    model_config = ConfigDict(frozen=True, strict=True, hide_input_in_errors=True)
+    model_config = ConfigDict(frozen=True, strict=True, hide_input_in_errors=True, defer_build=True)
 
 
 class _TransferState(_Answer):
@@ -159,6 +158,8 @@ class HttpBank:
     """
 
     def __init__(self, base_url: str, *, timeout_s: float) -> None:
+        import httpx  # noqa: PLC0415 - slow to import, and few commands call the bank
+
         self._timeout_s = timeout_s
         base_url, context = http_target(base_url)
         self._client = httpx.Client(
@@ -287,6 +288,8 @@ class HttpBank:
     def _exchange(
         self, method: str, path: str, *, body: bytes | None = None, headers: dict[str, str] | None = None
     ) -> _Response:
+        import httpx  # noqa: PLC0415 - see `__init__`
+
         deadline = time.monotonic() + 2 * self._timeout_s
         received = bytearray()
         try:
