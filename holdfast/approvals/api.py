@@ -26,7 +26,7 @@ from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
 from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.approvals import store
-from holdfast.approvals.catalogue import all_commands
+from holdfast.approvals.catalogue import find_command
 from holdfast.approvals.describe import describe_effect, describe_request
 from holdfast.approvals.effects import title_of
 from holdfast.approvals.request_files import encrypt_files
@@ -230,7 +230,7 @@ class Operator:
                     found = store.find_proposal(connection, found.repeats)
             if found is not None and found.state not in {ProposalState.GIVEN, ProposalState.APPROVED}:
                 return found
-            kind = None if found is None else all_commands().get(found.command)
+            kind = None if found is None else find_command(found.command)
             patience_seconds = min(seconds + (kind.extra_seconds if kind else 0), at_most_seconds)
             if time.monotonic() > started_at + patience_seconds:
                 raise CommandFailed(
@@ -252,7 +252,7 @@ class Operator:
             found = store.find_one(connection, number)
         if found is None:
             raise CommandFailed(f"there is no proposal {number}")
-        kind = all_commands().get(found["command"])
+        kind = find_command(found["command"])
         if found["state"] != ProposalState.PROPOSED or kind is None or kind.facts is BaseCommand.facts:
             return Preview(found)
         command = kind.decode(found["content"], why=found["why"], source=ValidationContext(is_stored=True))

@@ -31,6 +31,11 @@ def all_commands() -> Mapping[str, type[BaseCommand]]:
     return BaseCommand.defined
 
 
+def find_command(name: str) -> type[BaseCommand] | None:
+    """Return the command of this name. The others are imported only if the caller has not imported it."""
+    return BaseCommand.defined.get(name) or all_commands().get(name)
+
+
 def all_policies() -> Mapping[str, Policy]:
     """Return the approval policy of every command that changes state, by the command's original name."""
     changing = (command.policy for command in all_commands().values() if not issubclass(command, Disclosure))

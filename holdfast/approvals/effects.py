@@ -1,12 +1,12 @@
 """What approving each command does, for a proposal's title and the approver's button."""
 
 from accounting.actions.context import Effect
-from holdfast.approvals.catalogue import all_commands
+from holdfast.approvals.catalogue import find_command
 from holdfast.command_names import current_name
 
 
 def _button(command: str) -> str:
-    kind = all_commands().get(command)
+    kind = find_command(command)
     return kind.button if kind else ""
 
 

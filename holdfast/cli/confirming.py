@@ -8,7 +8,7 @@ from accounting.actions.policy import Area
 from accounting.amounts import Amount, money
 from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator
-from holdfast.approvals.catalogue import all_commands
+from holdfast.approvals.catalogue import find_command
 from infra.documents import printable
 from schemas.currencies import CURRENCY_DIGITS
 
@@ -46,7 +46,7 @@ def confirm_warnings(me: Operator, command: BaseCommand) -> None:
 def confirm_proposal(me: Operator, number: int) -> None:
     """Do the same for the command of an open proposal."""
     if _is_terminal():
-        kind = all_commands().get(me.preview(number).proposal["command"])
+        kind = find_command(me.preview(number).proposal["command"])
         if kind is not None and kind.confirms_warnings:
             preview = me.review(number)
             _confirm([*preview.facts, *(fact for record in preview.records for fact in record.facts)])
