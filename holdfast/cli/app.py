@@ -20,6 +20,7 @@ from accounting.errors import BAD_USAGE, FAILED, CommandFailed, one_line
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
 from holdfast.cli.redaction import redact
+from holdfast.cli.subcommands import load_subcommands
 
 # What a shell reports for a process that was interrupted: 128 + SIGINT.
 _INTERRUPTED = 130
@@ -92,15 +93,6 @@ _SECTIONS: Final = {
     },
 }
 _SECTION_OF: Final = {word: section for section, commands in _SECTIONS.items() for word in commands}
-# Subcommands that are loaded without the rest of their group, which imports the workers.
-_LIGHT: Final = {
-    "dispute list": ("lists", "list_disputes"),
-    "order find": ("orders", "find"),
-    "order list": ("orders", "list_orders"),
-    "shop list": ("lists", "list_shops"),
-    "suspense list": ("lists", "list_suspense"),
-    "withdrawal list": ("lists", "list_withdrawals"),
-}
 
 
 def _show_version(wanted: bool) -> None:  # noqa: FBT001 - as typer calls it
@@ -130,7 +122,18 @@ class _RootGroup(HoldfastGroup):
 
 @cache
 def build_app(*words: str) -> typer.Typer:
-    """Build the app with all commands, or only the named ones: imports take most of the start-up time."""
+    """Build the app with all top-level commands or only the named ones, and with all their subcommands."""
+    return _load(_declare_app(*words))
+
+
+def _load(declared: typer.Typer, words: Sequence[str] = ()) -> typer.Typer:
+    app = load_subcommands(declared, words)
+    use_shared_classes(app)
+    return app
+
+
+@cache
+def _declare_app(*words: str) -> typer.Typer:
     app = typer.Typer(
         name="holdfast",
         cls=_RootGroup,
@@ -146,20 +149,14 @@ def build_app(*words: str) -> typer.Typer:
     elif words != (_VERSION,):
         for word in words or _SECTION_OF:
             _add(app, word)
-    use_shared_classes(app)
     return app
 
 
-def _add(app: typer.Typer, command: str) -> None:
-    word, _, subcommand = command.partition(" ")
+def _add(app: typer.Typer, word: str) -> None:
     section = _SECTION_OF[word]
-    module, name = _LIGHT.get(command) or _SECTIONS[section][word]
+    module, name = _SECTIONS[section][word]
     found = getattr(import_module(f"holdfast.cli.commands.{module}"), name)
-    if subcommand:
-        group = typer.Typer()
-        group.command(subcommand)(found)
-        app.add_typer(group, name=word)
-    elif isinstance(found, typer.Typer):
+    if isinstance(found, typer.Typer):
         app.add_typer(found, name=word, rich_help_panel=section)
     else:
         app.command(word, rich_help_panel=section)(found)
@@ -247,13 +244,14 @@ def run_command(arguments: list[str] | None) -> CommandExit:
 
 
 def _app_for(arguments: Sequence[str] | None) -> typer.Typer:
+    """Build only the command that is called: imports take most of the start-up time."""
     words = tuple(sys.argv[1:] if arguments is None else arguments)
-    if (command := " ".join(words[:2])) in _LIGHT:
-        return build_app(command)
-    if words == (_HELP,):
-        return build_app(_HELP)
     first = words[0] if words else ""
-    return build_app(first) if first in {*_SECTION_OF, _VERSION} else build_app()
+    if first in _SECTION_OF:
+        return _load(_declare_app(first), words)
+    if first == _VERSION or words == (_HELP,):
+        return build_app(first)
+    return build_app()
 
 
 def _end_without_output(lost: OutputLost) -> int:

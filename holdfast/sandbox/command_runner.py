@@ -2,8 +2,6 @@
 
 import threading
 from collections.abc import Mapping, Sequence
-from pathlib import Path
-from pkgutil import iter_modules
 from subprocess import DEVNULL, CompletedProcess, run
 from tempfile import TemporaryFile
 from typing import Final
@@ -13,7 +11,7 @@ from holdfast.launcher.fork_server import ForkServer
 from holdfast.launcher.process_records import IS_LINUX
 from holdfast.sandbox.errors import LocalServiceError
 
-_COMMANDS: Final = "holdfast.cli.commands"
+_MODULES: Final = ("holdfast", "holdfast.cli.preloaded")
 
 
 class CommandRunner:
@@ -34,7 +32,7 @@ class CommandRunner:
             command = [*python_command("holdfast"), *arguments]
             return run(command, env=environment, stdin=DEVNULL, capture_output=True, text=True, check=False)  # noqa: S603 - our own
         with self._starting:
-            server = self._server = self._server or ForkServer(_modules(), environment)
+            server = self._server = self._server or ForkServer(_MODULES, environment)
         with TemporaryFile("w+") as printed, TemporaryFile("w+") as errors:
             outputs = (printed.fileno(), errors.fileno())
             try:
@@ -57,8 +55,3 @@ class CommandRunner:
             if self._server is not None:
                 self._server.close()
                 self._server = None
-
-
-def _modules() -> list[str]:
-    folder = Path(__file__).parents[1] / "cli" / "commands"
-    return ["holdfast", *(f"{_COMMANDS}.{module.name}" for module in iter_modules([str(folder)]))]

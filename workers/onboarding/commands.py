@@ -19,6 +19,7 @@ from infra.settings import Environment
 from ledger.ids import ShopId
 from ledger.protection_period import DEFAULT_POSTPONE_DAYS, PeriodStart
 from schemas.provider_settled import ReportFormat
+from workers.onboarding.connection import CONNECTION_OPTIONS
 from workers.payment.settlements.commands import AddProvider
 from workers.shops.collection.commands import PrefixOption
 from workers.shops.collection.store import lock_ownership
@@ -70,10 +71,6 @@ _PERIOD_STARTS: Final = {
 }
 # So much of a shop's id fits into the names of its provider and its page.
 _MAX_NAME_LENGTH: Final = 58
-CONNECTION_OPTIONS: Final = (
-    "ed25519", "scope", "http", "api_url", "page_url", "webhook_url", "facts_only",
-    "webhook_secret_file", "broker_url", "out",
-)  # fmt: skip
 
 
 class CreateShop(SetTerms):

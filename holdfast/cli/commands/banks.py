@@ -23,36 +23,17 @@ from holdfast.cli.options import (
     LimitOption,
 )
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command, print_result, submitting
+from holdfast.cli.running import print_result, submitting
+from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from holdfast.taking import SentRequest, send_request
 from infra.files import write_whole
 from infra.rabbitmq.access import bank_user, permission_definitions
 from infra.settings import read_schema
-from workers.banking.accounts.commands import (
-    AddBankAccount,
-    AssignCash,
-    ChoosePayoutAccount,
-    ChooseReceivingAccount,
-    ConfirmQuietDays,
-    EndBankAccount,
-)
 from workers.banking.accounts.store import find_accounts_with_cash
-from workers.banking.files.adding_commands import AddBankFiles
-from workers.banking.files.commands import (
-    CancelHeldPayments,
-    ConfirmBankList,
-    DeclareFilesLost,
-    DiscardBankFile,
-    DismissBankFile,
-    ResolveBankFile,
-    RetryBankFile,
-)
-from workers.banking.files.debit_commands import ReviewPayees
-from workers.banking.files.left_out_commands import FailLeftOutPayments
 from workers.banking.files.signing import find_file_to_sign
 from workers.banking.files.take_commands import TakePayments
-from workers.shops.keys.commands import AddBankKey, ExpireBankKey, RevokeBankKey, describe_keys
+from workers.shops.keys.commands import describe_keys
 from workers.shops.store import is_bank
 
 app = typer.Typer(help="Manage bank accounts, files, profiles and connector keys.", no_args_is_help=True)
@@ -68,25 +49,25 @@ app.add_typer(key_app, name="key")
 app.add_typer(account_app, name="account")
 app.add_typer(files_app, name="files")
 app.add_typer(profile_app, name="profile")
-add_command(key_app, "add", AddBankKey)
-add_command(key_app, "expire", ExpireBankKey)
-add_command(key_app, "revoke", RevokeBankKey)
-add_command(account_app, "add", AddBankAccount)
-add_command(account_app, "assign", AssignCash)
-add_command(account_app, "end", EndBankAccount)
-add_command(account_app, "instructions", ChooseReceivingAccount)
-add_command(account_app, "payouts", ChoosePayoutAccount)
-add_command(account_app, "quiet", ConfirmQuietDays)
-add_command(files_app, "add", AddBankFiles)
-add_command(files_app, "retry", RetryBankFile)
-add_command(files_app, "dismiss", DismissBankFile)
-add_command(files_app, "cancel", CancelHeldPayments)
-add_command(files_app, "left-out", FailLeftOutPayments)
-add_command(files_app, "resolve", ResolveBankFile)
-add_command(files_app, "discard", DiscardBankFile)
-add_command(files_app, "review", ReviewPayees)
-add_command(files_app, "confirm", ConfirmBankList)
-add_command(files_app, "lost", DeclareFilesLost)
+lazy_command(key_app, "add", "workers.shops.keys.commands:AddBankKey")
+lazy_command(key_app, "expire", "workers.shops.keys.commands:ExpireBankKey")
+lazy_command(key_app, "revoke", "workers.shops.keys.commands:RevokeBankKey")
+lazy_command(account_app, "add", "workers.banking.accounts.commands:AddBankAccount")
+lazy_command(account_app, "assign", "workers.banking.accounts.commands:AssignCash")
+lazy_command(account_app, "end", "workers.banking.accounts.commands:EndBankAccount")
+lazy_command(account_app, "instructions", "workers.banking.accounts.commands:ChooseReceivingAccount")
+lazy_command(account_app, "payouts", "workers.banking.accounts.commands:ChoosePayoutAccount")
+lazy_command(account_app, "quiet", "workers.banking.accounts.commands:ConfirmQuietDays")
+lazy_command(files_app, "add", "workers.banking.files.adding_commands:AddBankFiles")
+lazy_command(files_app, "retry", "workers.banking.files.commands:RetryBankFile")
+lazy_command(files_app, "dismiss", "workers.banking.files.commands:DismissBankFile")
+lazy_command(files_app, "cancel", "workers.banking.files.commands:CancelHeldPayments")
+lazy_command(files_app, "left-out", "workers.banking.files.left_out_commands:FailLeftOutPayments")
+lazy_command(files_app, "resolve", "workers.banking.files.commands:ResolveBankFile")
+lazy_command(files_app, "discard", "workers.banking.files.commands:DiscardBankFile")
+lazy_command(files_app, "review", "workers.banking.files.debit_commands:ReviewPayees")
+lazy_command(files_app, "confirm", "workers.banking.files.commands:ConfirmBankList")
+lazy_command(files_app, "lost", "workers.banking.files.commands:DeclareFilesLost")
 
 FileArgument = Annotated[
     str, typer.Argument(metavar="FILE", help="The file name, as `bank files list` shows it.")

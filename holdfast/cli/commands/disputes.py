@@ -2,10 +2,8 @@
 
 import typer
 
-from holdfast.cli.commands.lists import list_disputes
-from holdfast.cli.running import add_command
-from workers.escrow.disputes.commands import ResolveDispute
+from holdfast.cli.subcommands import lazy_command, lazy_function
 
 dispute_app = typer.Typer(help="List disputes, and resolve them for a shop.", no_args_is_help=True)
-dispute_app.command("list")(list_disputes)
-add_command(dispute_app, "resolve", ResolveDispute)
+lazy_function(dispute_app, "list", "holdfast.cli.commands.lists:list_disputes")
+lazy_command(dispute_app, "resolve", "workers.escrow.disputes.commands:ResolveDispute")

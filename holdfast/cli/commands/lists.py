@@ -11,13 +11,12 @@ from enum import StrEnum
 from typing import Annotated
 
 import typer
-from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
 from accounting.actions.result import command_line
 from accounting.amounts import money
-from accounting.errors import unknown
 from holdfast.cli.command_line import example
+from holdfast.cli.listing import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import (
     GivenShop,
     JsonOption,
@@ -30,7 +29,7 @@ from holdfast.cli.options import (
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
-from ledger.ids import SellerId, ShopId
+from ledger.ids import SellerId
 from schemas.reasons import Reason
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, NOT_CHECKED
 from workers.query.listing.lists import ByTime, ListFilter
@@ -39,9 +38,6 @@ from workers.query.records.disputes import DISPUTES, Dispute
 from workers.query.records.status import WithdrawalStatus
 from workers.query.records.withdrawals import WITHDRAWALS
 from workers.query.shops.shop_list import ListedShop, find_shops
-from workers.shops.store import is_shop
-
-OffsetOption = Annotated[int, typer.Option("--offset", min=0, max=10**9, help="Number of rows to skip.")]
 
 
 def list_shops(*, json: JsonOption = False) -> None:
@@ -273,18 +269,6 @@ def _format_frozen(frozen_minor: Mapping[SellerId, int], currency: str) -> str:
 
 def _with_reason(state: str, reason: str | None) -> str:
     return f"{state} ({reason})" if reason else state
-
-
-def require_shop(connection: Connection, shop: ShopId | None) -> None:
-    """Refuse a filter by a shop that is not registered: an empty list would hide the typo."""
-    if shop is not None and not is_shop(connection, shop):
-        raise unknown("shop", shop)
-
-
-def print_paging_hint(shown: int, *, limit: int | None, offset: int) -> None:
-    """Print how to get the next page, if this one is full."""
-    if shown == limit:
-        print_line(f"there may be more: --offset {offset + shown}")
 
 
 def _waits_for(row: WithdrawalStatus) -> str:

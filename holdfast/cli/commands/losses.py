@@ -7,12 +7,11 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
-from holdfast.cli.commands.lists import OffsetOption, print_paging_hint, require_shop
+from holdfast.cli.listing import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import JsonOption, LimitOption, OptionalShopOption
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
+from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
-from workers.escrow.card_orders.commands import AssignLoss, DismissLoss, WithdrawLoss
 from workers.query.records.unnamed_losses import find_unnamed_losses
 
 app = typer.Typer(help="Assign a card order's refund or chargeback to sellers.", no_args_is_help=True)
@@ -44,6 +43,6 @@ def list_losses(
     print_paging_hint(len(losses), limit=limit, offset=offset)
 
 
-add_command(app, "assign", AssignLoss)
-add_command(app, "withdraw", WithdrawLoss)
-add_command(app, "dismiss", DismissLoss)
+lazy_command(app, "assign", "workers.escrow.card_orders.commands:AssignLoss")
+lazy_command(app, "withdraw", "workers.escrow.card_orders.commands:WithdrawLoss")
+lazy_command(app, "dismiss", "workers.escrow.card_orders.commands:DismissLoss")

@@ -1,20 +1,16 @@
-"""`holdfast order`: the commands of `orders.py`, and the actions, which take much longer to import."""
+"""`holdfast order`: the lists of `orders.py`, and the actions on orders."""
 
 import typer
 
-from holdfast.cli.commands import orders
-from holdfast.cli.running import add_command
-from workers.escrow.disputes.commands import CancelOrder
-from workers.escrow.disputes.delivery_commands import RecordDeliveries
-from workers.escrow.postponements.commands import EndPostponement
+from holdfast.cli.subcommands import lazy_command, lazy_function
 
 app = typer.Typer(
     help="List and find orders, cancel unpaid ones, record deliveries, and end postponements.",
     no_args_is_help=True,
 )
-app.command("find")(orders.find)
-app.command("list")(orders.list_orders)
-app.command("undelivered")(orders.list_undelivered)
-add_command(app, "cancel", CancelOrder)
-add_command(app, "record-delivery", RecordDeliveries)
-add_command(app, "end-postponement", EndPostponement)
+lazy_function(app, "find", "holdfast.cli.commands.orders:find")
+lazy_function(app, "list", "holdfast.cli.commands.orders:list_orders")
+lazy_function(app, "undelivered", "holdfast.cli.commands.orders:list_undelivered")
+lazy_command(app, "cancel", "workers.escrow.disputes.commands:CancelOrder")
+lazy_command(app, "record-delivery", "workers.escrow.disputes.delivery_commands:RecordDeliveries")
+lazy_command(app, "end-postponement", "workers.escrow.postponements.commands:EndPostponement")

@@ -10,7 +10,7 @@ from accounting.actions.policy import Resource
 from accounting.amounts import Amount, common_currency, money
 from accounting.errors import BadUsage
 from holdfast.cli.command_line import example
-from holdfast.cli.commands.lists import OffsetOption, print_paging_hint, require_shop
+from holdfast.cli.listing import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import (
     JsonOption,
     LimitOption,

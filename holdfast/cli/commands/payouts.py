@@ -7,7 +7,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
-from holdfast.cli.commands.lists import require_shop
+from holdfast.cli.listing import require_shop
 from holdfast.cli.options import JsonOption, OptionalShopOption, SellerOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command

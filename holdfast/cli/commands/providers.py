@@ -7,13 +7,10 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
-from holdfast.cli.commands.provider_fetch import fetch_reports
 from holdfast.cli.options import GivenShop, JsonOption, LimitOption, owner_id
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
+from holdfast.cli.subcommands import lazy_command, lazy_function
 from holdfast.environment import Environment
-from workers.escrow.card_orders.commands import CorrectCardOrder
-from workers.payment.settlements.commands import AddProvider, MatchSettlement, ResolveLine
 from workers.query.finance.card_overcharges import find_overcharges
 from workers.query.receipts.settlements import (
     ListedSettlement,
@@ -25,11 +22,11 @@ from workers.query.receipts.settlements import (
 _ShopOption = Annotated[GivenShop | None, typer.Option("--shop", help="Only this shop.", callback=owner_id)]
 
 app = typer.Typer(help="Payment providers for card payments, and their settlements.", no_args_is_help=True)
-add_command(app, "add", AddProvider)
-add_command(app, "match", MatchSettlement)
-add_command(app, "resolve", ResolveLine)
-add_command(app, "correct", CorrectCardOrder)
-app.command("fetch")(fetch_reports)
+lazy_command(app, "add", "workers.payment.settlements.commands:AddProvider")
+lazy_command(app, "match", "workers.payment.settlements.commands:MatchSettlement")
+lazy_command(app, "resolve", "workers.payment.settlements.commands:ResolveLine")
+lazy_command(app, "correct", "workers.escrow.card_orders.commands:CorrectCardOrder")
+lazy_function(app, "fetch", "holdfast.cli.commands.provider_fetch:fetch_reports")
 
 
 @app.command("list")

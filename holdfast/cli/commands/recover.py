@@ -12,13 +12,11 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.errors import FAILED, CommandFailed
 from accounting.retention.erasure_list import read_erasures
-from holdfast.cli.commands.replay import replay
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line, print_table
-from holdfast.cli.running import add_command
+from holdfast.cli.subcommands import lazy_command, lazy_function
 from holdfast.environment import Environment
 from infra.postgres.states import LossState
-from workers.recovery import commands
 from workers.recovery.data_loss_store import Loss, find_losses
 from workers.recovery.decisions import Decision, DiscrepancyKind
 from workers.recovery.erasures import LostErasure, find_lost_erasures
@@ -31,12 +29,12 @@ import_app = typer.Typer(
     help="Book transfers that the bank made but a database restore lost.", no_args_is_help=True
 )
 app.add_typer(import_app, name="import")
-add_command(import_app, "payout", commands.ImportPayout)
-add_command(import_app, "refund", commands.ImportRefund)
-add_command(app, "declare", commands.DeclareDataLoss)
-add_command(app, "resume", commands.ResumeAfterDataLoss)
-add_command(app, "rebuild-rollup", commands.RebuildRollup)
-app.command("replay")(replay)
+lazy_command(import_app, "payout", "workers.recovery.commands:ImportPayout")
+lazy_command(import_app, "refund", "workers.recovery.commands:ImportRefund")
+lazy_command(app, "declare", "workers.recovery.commands:DeclareDataLoss")
+lazy_command(app, "resume", "workers.recovery.commands:ResumeAfterDataLoss")
+lazy_command(app, "rebuild-rollup", "workers.recovery.commands:RebuildRollup")
+lazy_function(app, "replay", "holdfast.cli.commands.replay:replay")
 
 _STATES: Final[Mapping[LossState, str]] = {
     LossState.OPEN: "not replayed yet",

@@ -14,22 +14,19 @@ from holdfast.cli.options import (
     owner_id,
 )
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
+from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from ledger.states import RefundState
-from workers.escrow.card_orders.commands import CancelRefund
-from workers.escrow.disputes.commands import DismissCardRefund, RequestRefund
-from workers.payout.refunds.commands import ResolveRefund, RetryRefund, SettleRefund
 from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS, Refund
 
 app = typer.Typer(help="List and request refunds, and resolve failed ones.", no_args_is_help=True)
-add_command(app, "retry", RetryRefund)
-add_command(app, "settle", SettleRefund)
-add_command(app, "cancel", CancelRefund)
-add_command(app, "resolve", ResolveRefund)
-add_command(app, "request", RequestRefund)
-add_command(app, "dismiss", DismissCardRefund)
+lazy_command(app, "retry", "workers.payout.refunds.commands:RetryRefund")
+lazy_command(app, "settle", "workers.payout.refunds.commands:SettleRefund")
+lazy_command(app, "cancel", "workers.escrow.card_orders.commands:CancelRefund")
+lazy_command(app, "resolve", "workers.payout.refunds.commands:ResolveRefund")
+lazy_command(app, "request", "workers.escrow.disputes.commands:RequestRefund")
+lazy_command(app, "dismiss", "workers.escrow.disputes.commands:DismissCardRefund")
 
 
 @app.command("list")

@@ -25,17 +25,15 @@ from holdfast.cli.options import (
     parse_instant,
 )
 from holdfast.cli.output import Printed, print_json, print_line, print_table
-from holdfast.cli.running import add_command, submitting
+from holdfast.cli.running import submitting
+from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment, is_set
 from infra.documents import json_chunks
 from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import SellerId, ShopId
 from ledger.states import Verification
 from workers.escrow.clawbacks.store import ListedClawback, find_clawbacks, find_owed
-from workers.escrow.credits.commands import CreditSeller
-from workers.payout.erasure.commands import EraseSeller
 from workers.payout.identity.destinations.store import SellerDetails, find_added_since, find_seller
-from workers.payout.identity.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.identity.passwords.reset_request_store import find_latest
 from workers.payout.identity.passwords.reset_store import (
     ProposedReset,
@@ -43,29 +41,16 @@ from workers.payout.identity.passwords.reset_store import (
     find_proposals,
     find_undecided,
 )
-from workers.payout.identity.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.identity.verification.name_commands import CompareNames
 from workers.payout.identity.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.pauses.freeze_store import FrozenSeller, find_frozen_sellers
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
-from workers.payout.sellers.commands import (
-    FreezeSeller,
-    RemoveDestination,
-    UnfreezeSeller,
-)
 from workers.payout.withdrawals.facts import describe_account, describe_verdict
-from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 from workers.payout.withdrawals.reviews.decisions import utc
-from workers.payout.withdrawals.seller_payout_commands import (
-    AddSellerDestination,
-    ApproveSellerPayout,
-    ProposeSellerPayout,
-    RejectSellerPayout,
-)
 from workers.query.sellers.balances import find_keys, read_balances
 from workers.query.sellers.seller_export import SECTIONS, read_section, require_seller
-from workers.query.sellers.seller_export_commands import DecryptExport, RequestExport
+from workers.query.sellers.seller_export_commands import DecryptExport
 from workers.shops.store import is_shop
 
 # `holdfast clawback list` shows them all.
@@ -82,21 +67,21 @@ payout_app = typer.Typer(
 destination_app = typer.Typer(
     help="Manage sellers' payout destinations (bank accounts).", no_args_is_help=True
 )
-add_command(app, "reset-password", ResetPassword)
-add_command(app, "credit", CreditSeller)
-add_command(app, "freeze", FreezeSeller)
-add_command(app, "unfreeze", UnfreezeSeller)
-add_command(app, "erase", EraseSeller)
-add_command(app, "request-export", RequestExport)
-add_command(app, "verify", VerifySeller)
-add_command(app, "unverify", UnverifySeller)
-add_command(app, "unlock", UnlockSeller)
-add_command(app, "limits", ChangeSellerLimits)
-add_command(payout_app, "propose", ProposeSellerPayout)
-add_command(payout_app, "approve", ApproveSellerPayout)
-add_command(payout_app, "reject", RejectSellerPayout)
-add_command(destination_app, "add", AddSellerDestination)
-add_command(destination_app, "remove", RemoveDestination)
+lazy_command(app, "reset-password", "workers.payout.identity.passwords.commands:ResetPassword")
+lazy_command(app, "credit", "workers.escrow.credits.commands:CreditSeller")
+lazy_command(app, "freeze", "workers.payout.sellers.commands:FreezeSeller")
+lazy_command(app, "unfreeze", "workers.payout.sellers.commands:UnfreezeSeller")
+lazy_command(app, "erase", "workers.payout.erasure.commands:EraseSeller")
+lazy_command(app, "request-export", "workers.query.sellers.seller_export_commands:RequestExport")
+lazy_command(app, "verify", "workers.payout.identity.verification.commands:VerifySeller")
+lazy_command(app, "unverify", "workers.payout.identity.verification.commands:UnverifySeller")
+lazy_command(app, "unlock", "workers.payout.identity.passwords.commands:UnlockSeller")
+lazy_command(app, "limits", "workers.payout.withdrawals.limit_commands:ChangeSellerLimits")
+lazy_command(payout_app, "propose", "workers.payout.withdrawals.seller_payout_commands:ProposeSellerPayout")
+lazy_command(payout_app, "approve", "workers.payout.withdrawals.seller_payout_commands:ApproveSellerPayout")
+lazy_command(payout_app, "reject", "workers.payout.withdrawals.seller_payout_commands:RejectSellerPayout")
+lazy_command(destination_app, "add", "workers.payout.withdrawals.seller_payout_commands:AddSellerDestination")
+lazy_command(destination_app, "remove", "workers.payout.sellers.commands:RemoveDestination")
 app.add_typer(payout_app, name="payout")
 app.add_typer(destination_app, name="destination")
 

@@ -12,18 +12,11 @@ from holdfast.cli.options import (
     ShopArgument,
 )
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
+from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from ledger.accounts import NO_SELLER
 from workers.payout.identity.destinations import store as seller_store
-from workers.payout.sellers.commands import AddShopDestination
 from workers.payout.transfers.decisions import TransferSource
-from workers.payout.transfers.platform_payout_commands import (
-    ApproveShopPayout,
-    ProposeShopPayout,
-    RejectShopPayout,
-    ResolveShopPayout,
-)
 from workers.payout.transfers.store import (
     find_platform_currencies,
     find_shop_payouts,
@@ -36,11 +29,11 @@ destination_app = typer.Typer(
 payout_app = typer.Typer(
     help="Pay a shop its fees and the money clawed back from its sellers.", no_args_is_help=True
 )
-add_command(destination_app, "add", AddShopDestination)
-add_command(payout_app, "propose", ProposeShopPayout)
-add_command(payout_app, "approve", ApproveShopPayout)
-add_command(payout_app, "reject", RejectShopPayout)
-add_command(payout_app, "resolve", ResolveShopPayout)
+lazy_command(destination_app, "add", "workers.payout.sellers.commands:AddShopDestination")
+lazy_command(payout_app, "propose", "workers.payout.transfers.platform_payout_commands:ProposeShopPayout")
+lazy_command(payout_app, "approve", "workers.payout.transfers.platform_payout_commands:ApproveShopPayout")
+lazy_command(payout_app, "reject", "workers.payout.transfers.platform_payout_commands:RejectShopPayout")
+lazy_command(payout_app, "resolve", "workers.payout.transfers.platform_payout_commands:ResolveShopPayout")
 
 
 @destination_app.command("list")

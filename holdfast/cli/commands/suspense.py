@@ -2,34 +2,28 @@
 
 import typer
 
-from holdfast.cli.commands.lists import list_suspense
-from holdfast.cli.running import add_command
-from workers.banking.files.debit_commands import MatchFile
-from workers.payment.statement_entries import commands
-from workers.payment.statement_entries.refund_commands import MatchRefund
-from workers.payment.statement_entries.return_commands import MatchReturn
-from workers.payout.refunds.commands import ResolveCreditReturn
+from holdfast.cli.subcommands import lazy_command, lazy_function
 
 app = typer.Typer(
     help="Resolve bank credits and debits that match no order or transfer.", no_args_is_help=True
 )
-add_command(app, "assign", commands.AssignCredit)
-add_command(app, "accept", commands.AcceptCredit)
-add_command(app, "combine", commands.CombineCredits)
-add_command(app, "split", commands.SplitCredit)
-add_command(app, "match-return", MatchReturn)
-add_command(app, "match-file", MatchFile)
-add_command(app, "match-refund", MatchRefund)
-add_command(app, "repay", commands.RepayDebt)
-add_command(app, "return", commands.ReturnCredit)
-add_command(app, "undo", commands.UndoMatch)
-add_command(app, "debit", commands.ResolveDebit)
-add_command(app, "resolve", ResolveCreditReturn)
-app.command("list")(list_suspense)
+lazy_command(app, "assign", "workers.payment.statement_entries.commands:AssignCredit")
+lazy_command(app, "accept", "workers.payment.statement_entries.commands:AcceptCredit")
+lazy_command(app, "combine", "workers.payment.statement_entries.commands:CombineCredits")
+lazy_command(app, "split", "workers.payment.statement_entries.commands:SplitCredit")
+lazy_command(app, "match-return", "workers.payment.statement_entries.return_commands:MatchReturn")
+lazy_command(app, "match-file", "workers.banking.files.debit_commands:MatchFile")
+lazy_command(app, "match-refund", "workers.payment.statement_entries.refund_commands:MatchRefund")
+lazy_command(app, "repay", "workers.payment.statement_entries.commands:RepayDebt")
+lazy_command(app, "return", "workers.payment.statement_entries.commands:ReturnCredit")
+lazy_command(app, "undo", "workers.payment.statement_entries.commands:UndoMatch")
+lazy_command(app, "debit", "workers.payment.statement_entries.commands:ResolveDebit")
+lazy_command(app, "resolve", "workers.payout.refunds.commands:ResolveCreditReturn")
+lazy_function(app, "list", "holdfast.cli.commands.lists:list_suspense")
 
 book_app = typer.Typer(help="Book bank charges, interest, funding, write-offs and differences.")
-add_command(book_app, "charge", commands.BookCharge)
-add_command(book_app, "interest", commands.BookInterest)
-add_command(book_app, "write-off", commands.WriteOffEntry)
-add_command(book_app, "funding", commands.BookFunding)
-add_command(book_app, "difference", commands.BookDifference)
+lazy_command(book_app, "charge", "workers.payment.statement_entries.commands:BookCharge")
+lazy_command(book_app, "interest", "workers.payment.statement_entries.commands:BookInterest")
+lazy_command(book_app, "write-off", "workers.payment.statement_entries.commands:WriteOffEntry")
+lazy_command(book_app, "funding", "workers.payment.statement_entries.commands:BookFunding")
+lazy_command(book_app, "difference", "workers.payment.statement_entries.commands:BookDifference")

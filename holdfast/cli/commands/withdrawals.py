@@ -2,14 +2,11 @@
 
 import typer
 
-from holdfast.cli.commands.lists import list_withdrawals
-from holdfast.cli.running import add_command
-from workers.payout.withdrawals.batches.commands import ApproveWithdrawalBatch
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
+from holdfast.cli.subcommands import lazy_command, lazy_function
 
 app = typer.Typer(help="List, review and resolve sellers' withdrawals.", no_args_is_help=True)
-add_command(app, "resolve", ResolveWithdrawal)
-app.command("list")(list_withdrawals)
-add_command(app, "approve", ApproveWithdrawal)
-add_command(app, "approve-batch", ApproveWithdrawalBatch)
-add_command(app, "reject", RejectWithdrawal)
+lazy_command(app, "resolve", "workers.payout.withdrawals.commands:ResolveWithdrawal")
+lazy_function(app, "list", "holdfast.cli.commands.lists:list_withdrawals")
+lazy_command(app, "approve", "workers.payout.withdrawals.commands:ApproveWithdrawal")
+lazy_command(app, "approve-batch", "workers.payout.withdrawals.batches.commands:ApproveWithdrawalBatch")
+lazy_command(app, "reject", "workers.payout.withdrawals.commands:RejectWithdrawal")

@@ -86,7 +86,64 @@ def test_read_only_commands_do_not_import_unneeded_heavy_libraries(
     }
 
 
-@pytest.mark.parametrize("command", cli._LIGHT)
+def _imported_by(statement: str) -> set[str]:
+    script = f"import sys; from holdfast.cli import app as cli; {statement}; print(*sys.modules)"
+    return set(_printed_by(script)[-1].split())
+
+
+@pytest.mark.parametrize("line", ["shop suspend", "shop key revoke", "proposal reject"])
+def test_subcommand_does_not_import_the_workers_of_its_siblings(line: str) -> None:
+    imported = _imported_by(f"cli.main({[*line.split(), '--no-such-option']})")
+    assert "holdfast.cli.running" in imported
+    assert not imported & {
+        "schemas.inbound",
+        "workers.escrow.carry_over.commands",
+        "workers.payment.settlements.commands",
+        "workers.payout.sellers.commands",
+    }
+
+
+def test_operators_commands_import_slow_libraries_only_when_they_use_them() -> None:
+    groups = (
+        "bank",
+        "book",
+        "dispute",
+        "loss",
+        "order",
+        "proposal",
+        "refund",
+        "seller",
+        "shop",
+        "withdrawal",
+    )
+    imported = _imported_by(f"cli.build_app{groups}")
+    assert "workers.payout.bank" in imported
+    assert imported & {"aiohttp", "alembic", "holidays", "httpx", "jinja2", "joserfc", "uvicorn"} == set()
+
+
+def test_waiting_for_a_command_imports_no_other_command() -> None:
+    imported = _imported_by(
+        "import workers.shops.commands; from holdfast.approvals.catalogue import find_command;"
+        " assert find_command('shop suspend') is workers.shops.commands.SuspendShop"
+    )
+    assert "workers.recovery.commands" not in imported
+
+
+def test_importing_the_events_builds_no_validator() -> None:
+    script = (
+        "import schemas.inbound, schemas.outgoing; from schemas.order_paid import OrderPaid;"
+        " print(OrderPaid.__pydantic_complete__, schemas.outgoing.OrderHeld.__pydantic_complete__)"
+    )
+    assert _printed_by(script) == ["False False"]
+
+
+def test_mistyped_subcommand_is_compared_with_the_lazily_loaded_ones() -> None:
+    assert "'suspend'" in cli.run_command(["shop", "suspnd"]).message
+
+
+@pytest.mark.parametrize(
+    "command", ["shop list", "shop create", "shop key", "shop webhook set", "order find"]
+)
 def test_lazily_loaded_subcommand_has_the_same_help_as_in_its_group(
     command: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
