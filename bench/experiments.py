@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
+from command_line import command_steps, table_steps
 from contention import POOLS, Contention, scale_of
 from database_work import WorkCounter
 from installed import REAL_DAYS, Holdfast, Network, running_holdfast
@@ -206,6 +207,8 @@ EXPERIMENTS = {
     "counts": Experiment("PostgreSQL's work for an order", _counted),
     HTTP_WEBHOOKS: Experiment("Orders by HTTP, answers as webhooks", _with_webhooks),
     "connector": Experiment("A camt.053 statement through the connector", _with_statements),
+    "tables": Experiment("A long table on the command line", lambda size: table_steps(rounds=size.rounds)),
+    "commands": Experiment("A command's CPU time", lambda size: command_steps(rounds=size.rounds)),
     "steady": Experiment("Each pool's cost for an order", _at_a_steady_rate),
     "copies": Experiment("Copies of each worker", _with_copies),
     "slow-bank": Experiment(f"A payday with a bank that takes {_SLOW_BANK.bank_ms} ms", _with_a_slow_bank),
