@@ -6,6 +6,7 @@ from datetime import date, datetime
 
 from sqlalchemy import Connection, text
 
+from banks.iso20022.payments.fitting_debits import UnexplainedDebit
 from banks.iso20022.payments.gate_store import is_stopped_sql, verdict_sql
 from banks.iso20022.payments.upload_store import pending_files_sql
 
@@ -69,8 +70,8 @@ class TakenFile:
     stopped: int
     failed: int
     debited: int
-    # Whether a debit in suspense names it, or equals its sum or one of its payments.
-    fits_a_debit: bool = False
+    # The oldest debit in suspense that names it, or equals its sum or one of its payments.
+    open_debit: UnexplainedDebit | None = None
     # The added statements that may have its debit, and that await approval or reading.
     awaited_statements: Sequence[str] = ()
     # Whether its execution day has passed, and nothing else speaks against signing it.
@@ -95,7 +96,7 @@ class TakenFile:
             objections.append("its take was interrupted, so two operators must resolve it")
         if self.debited:
             objections.append(f"the bank has already debited {self._name(self.debited)}")
-        if self.fits_a_debit:
+        if self.open_debit is not None:
             objections.append("a debit in suspense fits it, so the bank may have paid it already")
         if self.awaited_statements:
             names = ", ".join(self.awaited_statements)

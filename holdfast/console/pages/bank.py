@@ -92,7 +92,7 @@ def show_file(visit: Visit) -> Response:
     with visit.reading() as connection:
         file = find_bank_file(connection, visit.need("id"))
         taken = find_file_to_sign(connection, visit.need("id"))
-        debit = find_open_debit(connection, visit.need("id"))
+        debit = find_open_debit(connection, visit.need("id")) if taken is None else taken.open_debit
     if file is None:
         raise PageError.not_found(f"bank file {visit.need('id')}")
     return visit.render("bank_file", file=file, taken=taken, debit=debit)

@@ -40,11 +40,7 @@ def find_file_to_sign(connection: Connection, file: str) -> TakenFile | None:
         for statement in find_awaited_statements(connection)
         if taken.was_resolved or statement.added_at > taken.created_at
     ]
-    taken = replace(
-        taken,
-        fits_a_debit=find_open_debit(connection, file) is not None,
-        awaited_statements=statements,
-    )
+    taken = replace(taken, open_debit=find_open_debit(connection, file), awaited_statements=statements)
     days = find_days_by_hand(connection)
     has_passed = days is not None and days.has_passed(taken.execution_day, read_now(connection))
     return replace(taken, is_late=has_passed and not taken.objections)

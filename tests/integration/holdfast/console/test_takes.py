@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from sqlalchemy import Engine, event
 
 from banks.iso20022.added.delivery import Delivery
 from holdfast.cli.app import main
@@ -110,6 +111,25 @@ def test_signer_is_warned_until_an_added_statement_is_decided(connector, file, a
 
     connector.execute("UPDATE proposals SET state = 'rejected' WHERE state = 'proposed'")
     assert "Do not sign" not in ben.read(f"/bank/file?id={file}")
+
+
+def test_taken_files_page_looks_once_for_a_debit_that_may_have_paid_it(connector, file, ben):
+    [day] = connector.query("SELECT execution_day FROM connector.payment_files")
+    debit = iso.Entry("15.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT", day=day)
+    connector.receive("day.xml", iso.statement([debit], "40.00", "25.00", day=day))
+    statements = []
+
+    def note(_connection, _cursor, statement, *_):
+        statements.append(statement)
+
+    event.listen(Engine, "before_cursor_execute", note)
+    try:
+        page = ben.read(f"/bank/file?id={file}")
+    finally:
+        event.remove(Engine, "before_cursor_execute", note)
+    assert "so the bank may have paid it already" in page
+    assert "A debit of 15.00 EUR" in page
+    assert sum("AS debits WHERE account" in statement for statement in statements) == 1
 
 
 def test_cancelled_file_warns_against_signing_and_cannot_be_downloaded(office, file, ada, ben):

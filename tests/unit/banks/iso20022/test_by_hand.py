@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from banks.calendars import BankDays
+from banks.iso20022.payments.fitting_debits import UnexplainedDebit
 from banks.iso20022.payments.take_store import TakenFile
 from banks.iso20022.profile import BadProfile, read_profile
 from tests.workflow_support.takes import PROFILE_BY_HAND
@@ -36,6 +37,15 @@ TAKEN = TakenFile(
     stopped=0,
     failed=0,
     debited=0,
+)
+DEBIT = UnexplainedDebit(
+    statement_line="line-1",
+    account="DE02",
+    currency="EUR",
+    amount_minor=300,
+    day=date(2026, 12, 18),
+    received_at=None,
+    named_file=None,
 )
 
 
@@ -105,7 +115,7 @@ def test_the_next_cut_off_is_on_a_business_day(now, cut_off):
         ({"upload_stage": "not_started"}, "waits to be taken again"),
         ({"upload_stage": "unknown"}, "was interrupted"),
         ({"debited": 1}, "already debited 1 of its 3 payments"),
-        ({"fits_a_debit": True}, "may have paid it already"),
+        ({"open_debit": DEBIT}, "may have paid it already"),
         ({"failed": 2}, "has rejected, 2 of its 3 payments"),
         ({"stopped": 1}, "stopped 1 of its 3 payments"),
     ],
