@@ -19,15 +19,12 @@ from msgspec import Raw
 from infra.crypto.signatures import sign_v1
 from infra.messaging.outbox import StoredEvent
 from schemas.envelope import SIGNATURE_HEADER, OwnEvent, encode_event
-from workers.webhooks.connections import open_session
+from workers.webhooks.connections import Exchange, Pool, prepare_post
 from workers.webhooks.decisions import REQUEST_SECONDS, DeliveryAttempt, address_problem, read_retry_after
 
 Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
 _ADDRESS_CACHE_SECONDS: Final = 30.0
-# A short response is read and discarded, so that its connection can be used again.
-_DISCARD_BYTES: Final = 64 << 10
-_DISCARD_SECONDS: Final = 0.5
 # The statuses of responses that aiohttp refuses, by how its message begins. The rest quotes the endpoint.
 _INVALID_RESPONSES: Final = {
     "Duplicate Content-Length": "response repeats Content-Length",
@@ -44,12 +41,12 @@ class _NotSent(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _Target:
-    """A parsed URL, and the session that sends to it."""
+    """A parsed URL, and the connections to its addresses."""
 
     # httpx keeps a URL's percent-encoding, which may be part of a token. yarl would normalize it.
     url: httpx.URL
     host: str
-    session: aiohttp.ClientSession
+    pool: Pool
 
 
 async def resolve_host(host: str) -> list[str]:
@@ -94,8 +91,8 @@ class EndpointClient:
         self._timeout_seconds = timeout_seconds
         self._tls = tls
         self._target: _Target | None = None
-        # The URL with each allowed address as its host.
-        self._urls: dict[str, yarl.URL] = {}
+        # For each allowed address, a request to the URL with that address as its host.
+        self._requests: dict[str, aiohttp.ClientRequest] = {}
         self._resolved_at = 0.0
         self._last_addresses = {} if last_addresses is None else last_addresses
 
@@ -103,49 +100,48 @@ class EndpointClient:
         """Send one request. The status never contains text from the endpoint."""
         try:
             async with asyncio.timeout(self._timeout_seconds):
-                response = await self._send(headers, body)
+                exchange = await self._connect()
+                response = await exchange.post(headers, body)
         except _NotSent as reason:
             return DeliveryAttempt(str(reason))
         except TimeoutError:
             return DeliveryAttempt("timeout")
         except httpx.InvalidURL, aiohttp.InvalidURL, UnicodeError:
             return DeliveryAttempt("invalid URL")
-        except (aiohttp.ClientError, OSError) as error:
+        except (aiohttp.ClientError, HttpProcessingError, OSError) as error:
             return DeliveryAttempt(_describe(error))
-        await _discard(response)
+        await exchange.finish()
         retry_after = response.headers.get("retry-after")
         wait_seconds = read_retry_after(retry_after, datetime.now(UTC)) if retry_after else 0
-        return DeliveryAttempt.answered(response.status, wait_seconds)
+        return DeliveryAttempt.answered(response.code, wait_seconds)
 
     async def close(self) -> None:
         if self._target is not None:
-            await self._target.session.close()
+            await self._target.pool.close()
 
-    async def _send(self, headers: Mapping[str, str], body: bytes) -> aiohttp.ClientResponse:
+    async def _connect(self) -> Exchange:
         if self._target is None:
             url = httpx.URL(self.url)
-            self._target = _Target(url, url.raw_host.decode(), open_session(self._tls, url.netloc.decode()))
+            self._target = _Target(url, url.raw_host.decode(), Pool(self._tls))
         target = self._target
-        urls = await self._allowed_urls(target)
-        allowed = list(urls)
+        requests = await self._allowed_requests(target)
+        allowed = list(requests)
         known = self._last_addresses.get(target.host)
         first = allowed.index(known) if known in allowed else 0
         *others, last = [*allowed[first:], *allowed[:first]]
 
-        async def send_to(address: str) -> aiohttp.ClientResponse:
+        async def connect_to(address: str) -> Exchange:
             # Noted beforehand, so that the next request continues here if this one runs out of time.
             self._last_addresses[target.host] = address
-            return await target.session.post(
-                urls[address], headers=headers, data=body, server_hostname=target.host, allow_redirects=False
-            )
+            return await target.pool.connect(requests[address])
 
         for address in others:
-            with suppress(aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError):
-                return await send_to(address)
-        return await send_to(last)
+            with suppress(aiohttp.ClientConnectorError, TimeoutError):
+                return await connect_to(address)
+        return await connect_to(last)
 
-    async def _allowed_urls(self, target: _Target) -> Mapping[str, yarl.URL]:
-        if not self._urls or time.monotonic() - self._resolved_at > _ADDRESS_CACHE_SECONDS:
+    async def _allowed_requests(self, target: _Target) -> Mapping[str, aiohttp.ClientRequest]:
+        if not self._requests or time.monotonic() - self._resolved_at > _ADDRESS_CACHE_SECONDS:
             try:
                 addresses = await self._resolve(target.host)
             except OSError:
@@ -154,12 +150,16 @@ class EndpointClient:
             for address in addresses:
                 if problem := address_problem(address, loopback_only=loopback_only):
                     raise _NotSent(problem)
-            self._urls = {
-                address: yarl.URL(str(target.url.copy_with(host=address)), encoded=True)
+            self._requests = {
+                address: prepare_post(
+                    yarl.URL(str(target.url.copy_with(host=address)), encoded=True),
+                    host_header=target.url.netloc.decode(),
+                    server_hostname=target.host,
+                )
                 for address in addresses
             }
             self._resolved_at = time.monotonic()
-        return self._urls
+        return self._requests
 
 
 def _describe(error: Exception) -> str:
@@ -167,22 +167,8 @@ def _describe(error: Exception) -> str:
         return "invalid certificate"
     if isinstance(error, aiohttp.ClientConnectorError):
         return "connection failed"
-    if isinstance(error, aiohttp.ClientResponseError):
+    if isinstance(error, HttpProcessingError):
         for beginning, status in _INVALID_RESPONSES.items():
             if error.message.startswith(beginning):
                 return status
     return "no valid response"
-
-
-async def _discard(response: aiohttp.ClientResponse) -> None:
-    """Read a short body. aiohttp reuses the connection once the body has ended, and otherwise closes it."""
-    try:
-        if response.content.at_eof():
-            return
-        with suppress(aiohttp.ClientError, HttpProcessingError, OSError):
-            async with asyncio.timeout(_DISCARD_SECONDS):
-                async for _ in response.content.iter_any():
-                    if response.content.total_bytes > _DISCARD_BYTES:
-                        break
-    finally:
-        response.close()

@@ -317,6 +317,62 @@ def test_a_malformed_body_does_not_change_the_status(response, status):
         assert post_several(url, 2) == [status, status]
 
 
+@pytest.mark.parametrize(
+    ("response", "status", "connections"),
+    [
+        (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 204 OK\r\n\r\n", "HTTP 204", 1),
+        (b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "HTTP 200", 1),
+        (b"HTTP/1.1 204 OK\r\nconnection: close\r\n\r\n", "HTTP 204", 2),
+        (b"HTTP/1.0 200 OK\r\n\r\nok", "HTTP 200", 2),
+        (b"HTTP/1.1 101 Go\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n", "HTTP 101", 2),
+        (b"HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\nHTTP/1.1 204 OK\r\n\r\n", "HTTP 500", 2),
+    ],
+    ids=["interim", "chunks", "close", "no length", "upgrade", "two responses"],
+)
+def test_connection_is_used_again_only_after_one_complete_response(network, response, status, connections):
+    with raw_endpoint(answering(response), answering(response)) as url:
+        assert post_several(url, 2) == [status, status]
+    assert len(network.addresses) == connections
+
+
+def test_response_before_the_end_of_the_request_counts_and_ends_the_connection():
+    done = threading.Event()
+
+    def refuse(connection):
+        connection.recv(1)
+        connection.sendall(b"HTTP/1.1 413 No\r\ncontent-length: 0\r\n\r\n")
+        done.wait()
+
+    async def send(url):
+        client = a_client(url)
+        # More than the sockets hold.
+        refused = await client.post({}, bytes(64 << 20))
+        connections_kept = dict(client._target.pool._connector._conns)
+        done.set()
+        await client.close()
+        return refused.status, connections_kept
+
+    with raw_endpoint(refuse) as url:
+        status, connections_kept = asyncio.run(send(url))
+    assert status == "HTTP 413"
+    assert connections_kept == {}
+
+
+def test_request_has_only_its_own_headers(receiver):
+    post(receiver.url)
+    [request] = receiver.requests
+    assert request.headers.keys() == {
+        "host",
+        "user-agent",
+        "content-type",
+        "content-length",
+        "webhook-id",
+        "webhook-timestamp",
+        "webhook-signature",
+    }
+    assert request.headers["content-type"] == "application/json"
+
+
 def test_connection_closed_without_a_response_is_reported_as_invalid():
     with raw_endpoint(read_request) as url:
         assert post(url) == "no valid response"
