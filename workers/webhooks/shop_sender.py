@@ -32,8 +32,9 @@ log = structlog.get_logger(__name__)
 
 # No request starts later in a round, so a changed URL or secret takes effect within a second.
 _ROUND_SECONDS: Final = 0.5
-# How long the last attempts stay unrecorded, in case new deliveries can share their transaction.
-_LINGER_SECONDS: Final = 0.05
+# How long the last attempts stay unrecorded, in case new deliveries can share their transaction and
+# connections. Longer than the workers gather a batch, or steady traffic would reconnect for each one.
+_LINGER_SECONDS: Final = 0.25
 _DATABASE_RETRY_SECONDS: Final = 2.0
 _MIN_GROUP: Final = 32
 # A crash repeats at most one group, and the requests that were in flight when it was fetched.
