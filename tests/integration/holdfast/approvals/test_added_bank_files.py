@@ -65,6 +65,12 @@ def test_uploaded_file_is_booked_only_after_another_finance_operator_approves(st
     assert staff.unapproved() == set()
 
 
+def test_support_can_add_a_statement_for_a_finance_operator_to_approve(staff, bank, propose):
+    assert approve(staff, propose(who=staff.sam)).exit_code == 0
+    bank.read_added()
+    assert bank.booked() == [(20_000, "ACME-100001")]
+
+
 def test_rejected_file_is_erased_and_books_nothing(staff, bank, propose):
     number = propose()
     assert staff.run(staff.ben, "proposal", "reject", number).exit_code == 0
