@@ -6,6 +6,7 @@ import json
 import statistics
 import threading
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
@@ -30,6 +31,8 @@ _ORDERS_PATH: Final = ("api", "payment", "escrow")
 _IS_PUBLISHING: Final = text("SELECT EXISTS (SELECT FROM outbox WHERE published_at IS NULL)")
 _PUBLISHING_SECONDS: Final = 90
 _CREDITS_SECONDS: Final = 0.2
+# An order that was only confirmed is not booked yet. A credit that overtakes it would save it an event.
+_ASYNC_CREDIT_TURNS: Final = 3
 _FEED_PAUSE_SECONDS: Final = 0.1
 
 
@@ -208,6 +211,8 @@ async def send_orders(
     """Let each caller send its next order when the last is answered; the credits follow the answers."""
     until, held, credited = time.monotonic() + seconds, [], 0
     begun = itertools.count()
+    # The number of answered orders at each of the last turns; the oldest says which get their credits now.
+    answered = deque([0], maxlen=1 + _ASYNC_CREDIT_TURNS if respond_async else 1)
 
     async def call() -> None:
         async with api.connect() as connection:
@@ -218,8 +223,11 @@ async def send_orders(
     calls = asyncio.gather(*(call() for _ in range(callers)))
     while not calls.done() or credited < len(held):
         await asyncio.wait([calls], timeout=_CREDITS_SECONDS)
-        new, credited = held[credited:], len(held)
-        await asyncio.to_thread(credit, system, new)
+        if respond_async and calls.done():
+            await asyncio.sleep(_CREDITS_SECONDS)
+        answered.append(len(held))
+        await asyncio.to_thread(credit, system, held[credited : answered[0]])
+        credited = answered[0]
     await calls
     return held
 

@@ -28,7 +28,7 @@ _PREFIX: Final = "HOOKED"
 _PROCESSES: Final = ("webhooks", "api", "payment", "bank-events", "escrow", "relay")
 _WARM_UP_ORDERS: Final = 200
 # Long enough for the sender to fall idle and close its connections.
-_LONE_PAUSE_SECONDS: Final = 0.2
+_LONE_PAUSE_SECONDS: Final = 0.35
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +76,7 @@ def measure_hooked_orders(shop: HookedShop, *, orders: int) -> Figures:
     return {
         RATE: orders / seconds,
         "CPU of `webhooks` a webhook, ms": cpu_ms["webhooks"] / webhooks,
+        "webhooks an order": webhooks / orders,
         "CPU an order, ms": sum(cpu_ms.values()) / orders,
         **{f"of which {name}": used_ms / orders for name, used_ms in cpu_ms.items()},
     }
