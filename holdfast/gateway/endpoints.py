@@ -215,7 +215,7 @@ class Gateway:
         """Publish a message; return what is needed to wait for its answers, unless the shop wants none."""
         if messages.prefers_async(request):
             # Also a repeat, so that a worker sends its answer to the shop again.
-            await self._sender.publish(submission)
+            await self._sender.publish(submission.in_background())
             return None
         return await self._sender.submit(submission)
 

@@ -1,12 +1,12 @@
 """Turns request bodies into inbound messages. They pass the workers' own parsers, so none is quarantined."""
 
 import codecs
+import dataclasses
 import hashlib
 import json
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
 from typing import Final
@@ -25,7 +25,7 @@ from infra.crypto.bearer_keys import BearerKey
 from infra.crypto.signatures import sign_v1a
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
-from infra.rabbitmq.messages import Outgoing
+from infra.rabbitmq.messages import BACKGROUND_HEADER, Outgoing
 from ledger.references import MAX_DERIVING_PREFIX_LENGTH
 from schemas.disputes import DisputeOpened
 from schemas.envelope import (
@@ -54,12 +54,17 @@ _NO_PREFIX: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Submission:
     """An authentic, valid message, and its events."""
 
     message: Outgoing
     events: Sequence[Sent]
+
+    def in_background(self) -> Submission:
+        """Return it marked as a message whose answer nobody waits for."""
+        headers = {**self.message.headers, BACKGROUND_HEADER: True}
+        return Submission(dataclasses.replace(self.message, headers=headers), self.events)
 
 
 def read_media_type(request: Request, *accepted: str) -> str:

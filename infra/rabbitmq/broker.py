@@ -99,7 +99,7 @@ class HoldfastBroker(Broker):
         self._external: dict[str, str] = {}
         self._low_priority: set[str] = set()
         self._prefetch_limits: dict[str, int] = {}
-        self._gathering: dict[str, tuple[float, int]] = {}
+        self._gathering: dict[str, tuple[float, int, bool]] = {}
         self._commands: dict[str, set[str]] = {}
         self._consumers: dict[str, QueueConsumer] = {}
         self._runner = BatchRunner(
@@ -174,16 +174,17 @@ class HoldfastBroker(Broker):
         # An actor registers itself with its broker.
         Actor(run, broker=self, actor_name=actor_name, queue_name=queue_name, priority=0, options={})
 
-    def gather(self, queue_name: str, seconds: float, *, after: int = 1) -> None:
+    def gather(self, queue_name: str, seconds: float, *, after: int = 1, only_marked: bool = False) -> None:
         """Start a queue's batches at least `seconds` apart unless full, so that they grow larger.
 
-        The first `after` batches that follow an idle period do not wait.
+        The first `after` batches that follow an idle period do not wait. With `only_marked`, neither does a
+        batch in which any message lacks `BACKGROUND_HEADER`.
         """
-        self._gathering[queue_name] = seconds, after
+        self._gathering[queue_name] = seconds, after, only_marked
 
-    def gather_in_background(self, queue_name: str) -> None:
-        """Like `gather`, for a queue whose messages no caller waits for."""
-        self.gather(queue_name, _BACKGROUND_SECONDS, after=_BACKGROUND_BURST)
+    def gather_in_background(self, queue_name: str, *, only_marked: bool = False) -> None:
+        """Like `gather`, for messages that no caller waits for."""
+        self.gather(queue_name, _BACKGROUND_SECONDS, after=_BACKGROUND_BURST, only_marked=only_marked)
 
     def limit_prefetch(self, queue_name: str, messages: int) -> None:
         """Cap a queue's prefetch, so that its backlog stays visible to other processes and the autoscaler."""
@@ -212,7 +213,7 @@ class HoldfastBroker(Broker):
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 1000) -> QueueConsumer:  # noqa: ARG002
         """Create a consumer of one queue, ignoring the worker's `prefetch`."""
-        gather_seconds, gather_after = self._gathering.get(queue_name, (0.0, 1))
+        gather_seconds, gather_after, only_marked = self._gathering.get(queue_name, (0.0, 1, False))
         consumer = QueueConsumer(
             self._broker_url,
             queue_name,
@@ -228,6 +229,7 @@ class HoldfastBroker(Broker):
             empty_seconds=self.empty_wait_seconds,
             gather_seconds=gather_seconds,
             gather_after=gather_after,
+            gather_only_marked=only_marked,
             report_probe=self._report_probe,
             new_lease=partial(self._new_lease, queue_name),
         )

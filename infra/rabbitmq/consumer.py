@@ -30,7 +30,7 @@ from infra.rabbitmq.amqp import ACCESS_REFUSED, NOT_FOUND
 from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.batches import Batch, BatchMessage
 from infra.rabbitmq.leases import ConsumerLease
-from infra.rabbitmq.messages import Delivery, PublishBlocked
+from infra.rabbitmq.messages import BACKGROUND_HEADER, Delivery, PublishBlocked
 from infra.rabbitmq.probes import ProbeReport
 from infra.rabbitmq.session import (
     LOST_SESSION,
@@ -76,11 +76,13 @@ ChooseActor = Callable[[Delivery], str]
 class _Waiting:
     """The buffered deliveries of one actor, in order, and the total size of their bodies."""
 
-    __slots__ = ("buffered", "size")
+    __slots__ = ("buffered", "is_urgent", "size")
 
     def __init__(self) -> None:
         self.buffered: deque[Buffered] = deque()
         self.size = 0
+        # Whether one of them is exempt from `gather_seconds`.
+        self.is_urgent = False
 
 
 class QueueConsumer(Consumer):
@@ -101,6 +103,7 @@ class QueueConsumer(Consumer):
             Call `wake` after setting `stopping` to end that wait.
         gather_seconds: minimum interval between batch starts while the next batch can still grow.
         gather_after: how many batches may start without that interval after an idle period.
+        gather_only_marked: whether a message without `BACKGROUND_HEADER` ends that interval.
         report_probe: called, without blocking, for each probe before which everything is finished.
         new_lease: returns the lease for a new connection, or None if this queue needs no leases.
     """
@@ -122,6 +125,7 @@ class QueueConsumer(Consumer):
         empty_seconds: float = 0.0,
         gather_seconds: float = 0.0,
         gather_after: int = 1,
+        gather_only_marked: bool = False,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         new_lease: Callable[[], ConsumerLease | None] = lambda: None,
     ) -> None:
@@ -140,6 +144,7 @@ class QueueConsumer(Consumer):
         self._empty_seconds = empty_seconds
         self._gather_seconds = gather_seconds
         self._gather_after = gather_after
+        self._gather_only_marked = gather_only_marked
         self._prefetch = prefetch
         self._lock = threading.Lock()
         self._unfinished_batches = 0
@@ -308,6 +313,8 @@ class QueueConsumer(Consumer):
                 waiting = self._buffers[actor_name] = _Waiting()
             waiting.buffered.append(buffered)
             waiting.size += len(buffered.delivery.body)
+            if self._gather_only_marked and BACKGROUND_HEADER not in buffered.delivery.headers:
+                waiting.is_urgent = True
 
     @property
     def _buffered_bytes(self) -> int:
@@ -331,7 +338,8 @@ class QueueConsumer(Consumer):
         """Return how many more seconds the next batch may grow."""
         # Half the prefetch is a backlog, which the broker delivers only as fast as it is acknowledged.
         has_backlog = 2 * sum(len(waiting.buffered) for waiting in self._buffers.values()) >= self._prefetch
-        gathered_at = now if has_backlog else self._gathers_until
+        is_urgent = any(waiting.is_urgent for waiting in self._buffers.values())
+        gathered_at = now if has_backlog or is_urgent else self._gathers_until
         if not self._unfinished_batches:
             return gathered_at - now
         if self._unfinished_batches >= self._batches_ahead - 1:

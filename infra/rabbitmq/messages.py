@@ -36,6 +36,8 @@ USER_HEADER = "holdfast-user"
 SIGNED_BY_HEADER = "holdfast-signed-by"
 # W3C Trace Context of a command's sender. External events carry it only in the signed body.
 TRACEPARENT_HEADER = "traceparent"
+# The sender does not wait for the answer, so the message may wait for a larger batch. Anyone may set it.
+BACKGROUND_HEADER = "background"
 MAX_REASON_CHARACTERS = 500
 AS_TEXT_HEADER = "holdfast-headers-as-text"
 # Fits into a frame even if every character takes four bytes.

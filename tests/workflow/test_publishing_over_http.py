@@ -5,12 +5,15 @@ import time
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
+import pika
 import pytest
 from sqlalchemy import create_engine
 
 from examples.webshop import database, outbox
 from holdfast_client import InvalidData, Publisher, Refused
 from holdfast_client.keys import generate_api_key
+from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
+from infra.rabbitmq.messages import BACKGROUND_HEADER
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import HttpShop, add_api_key, running_api, stalled
 from tests.workflow_support.outsider import fresh
@@ -132,6 +135,24 @@ def test_respond_async_is_honoured_among_other_prefer_values(system, api, shop):
         response = client.http.post("/v1/order.paid", json=order, headers=headers)
         applied = "respond-async" if status == 202 else None
         assert (response.status_code, response.headers.get("Preference-Applied")) == (status, applied)
+
+
+@pytest.mark.parametrize(("preference", "is_marked"), [("respond-async", True), ("return=minimal", False)])
+def test_only_an_order_that_nobody_waits_for_is_marked_as_background(
+    system, api, shop, preference, is_marked
+):
+    client = HttpShop(api.url, add_api_key(system, shop.id)[1])
+    order = an_order(shop)
+    headers = {"Idempotency-Key": order["order_id"], "Prefer": preference}
+    with pika.BlockingConnection(pika.URLParameters(system.broker_url)) as connection:
+        channel = connection.channel()
+        copies = channel.queue_declare("", exclusive=True).method.queue
+        channel.queue_bind(copies, INBOUND_EXCHANGE, "order.paid")
+        client.http.post("/v1/order.paid", json=order, headers=headers).raise_for_status()
+        _, properties, body = channel.basic_get(copies, auto_ack=True)
+    assert json.loads(body)["id"] == order["order_id"]
+    assert (BACKGROUND_HEADER in properties.headers) is is_marked
+    wait_until(lambda: count_holds(system, [order], "held"), "the order is booked")
 
 
 @pytest.mark.parametrize("fields", [{}, {"reason": "x" * 199 + "\ud83d and more"}], ids=["none", "long"])

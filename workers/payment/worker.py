@@ -8,6 +8,7 @@ from workers.runtime.process import WorkerProcess, run_worker
 
 def declare_actors(process: WorkerProcess) -> None:
     process.declare(receive_orders, process.transactions)
+    process.broker.gather_in_background(receive_orders.queue, only_marked=True)
 
 
 if __name__ == "__main__":

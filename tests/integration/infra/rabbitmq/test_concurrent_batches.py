@@ -7,7 +7,7 @@ import pytest
 
 from infra.rabbitmq.broker import SHORT_PREFETCH
 from infra.rabbitmq.consumer import QueueConsumer
-from infra.rabbitmq.messages import Delivery
+from infra.rabbitmq.messages import BACKGROUND_HEADER, Delivery
 from infra.rabbitmq.session import Session
 from tests.integration.infra.rabbitmq.rabbitmq_support import (
     NUMBERS,
@@ -255,6 +255,29 @@ def test_minimum_batch_interval_does_not_apply_to_initial_batches_or_a_backlog(u
         send_commands(url, b"4")
         wait_until(lambda: sum(sizes) == 4)
     assert sizes == [1, 1, 2]
+
+
+def test_marked_messages_are_gathered_until_an_unmarked_one_arrives(url: str) -> None:
+    batches: list[list[bytes]] = []
+
+    def note(deliveries: Sequence[Delivery]) -> None:
+        batches.append([delivery.body for delivery in deliveries])
+
+    harness = WorkerHarness(url, threads=2, batch_bound=100)
+    harness.broker.gather("escrow.hold", 3_600, only_marked=True)
+    with harness.on("escrow.hold", note, actor_name="hold_funds"):
+        (consumer,) = harness.broker._consumers.values()
+        send_commands(url, b"1", headers={BACKGROUND_HEADER: True})
+        wait_until(lambda: len(batches) == 1 and consumer.stuck_seconds == 0)
+        send_commands(url, b"2", b"3", headers={BACKGROUND_HEADER: True})
+        wait_until(lambda: _buffered_count(consumer) == 2)
+        send_commands(url, b"4")
+        wait_until(lambda: len(batches) == 2 and consumer.stuck_seconds == 0)
+        send_commands(url, b"5")
+        wait_until(lambda: len(batches) == 3 and consumer.stuck_seconds == 0)
+        send_commands(url, b"6", headers={BACKGROUND_HEADER: True})
+        wait_until(lambda: _buffered_count(consumer) == 1)
+        assert batches == [[b"1"], [b"2", b"3", b"4"], [b"5"]]
 
 
 def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
