@@ -496,15 +496,6 @@ CREATE FUNCTION public.note_progress(content text, kid text, signature bytea) RE
             SELECT content, kid, signature, session_user, true WHERE content IS NOT NULL
         $$;
 
-CREATE FUNCTION public.note_proven(content text, kid text, signature bytea) RETURNS void
-    LANGUAGE sql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public'
-    AS $$
-            DELETE FROM proven_marks WHERE mark_id <= (SELECT max(mark_id) - 100 FROM proven_marks);
-            INSERT INTO proven_marks (content, kid, signature, database_login)
-            VALUES (content, kid, signature, session_user)
-        $$;
-
 CREATE FUNCTION public.order_captures(of_provider text, of_reference text, in_currency text, as_of timestamp with time zone) RETURNS TABLE(settlement_id text, gross_minor bigint)
     LANGUAGE sql STABLE PARALLEL SAFE
     AS $$
