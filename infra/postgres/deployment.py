@@ -1,7 +1,7 @@
 """SQL for the single `deployment` row, which holds this database's deployment-wide settings."""
 
 from datetime import datetime
-from enum import Enum, unique
+from enum import Enum
 from typing import Final
 
 from sqlalchemy import Connection, text
@@ -11,69 +11,14 @@ from infra.postgres.revisions import head_revision
 _FIRST_WITH_DIRECT_DISPUTES: Final = "0116"
 
 
-@unique
 class Gate(Enum):
     """
     A version gate: behaviour that stays off until `migrate --finalize` has locked out older workers.
 
-    The value is the first schema revision whose code supports it. Each comment says what older workers do.
+    The value is the first schema revision whose code supports it. A gate is deleted in the release after it
+    opens.
     """
 
-    # They ignore a seller's freeze.
-    FREEZES = "0030"
-    # They ignore exposure limits, and refuse the withdrawals of a closing shop.
-    EXPOSURE_LIMITS = "0031"
-    # They know only payments and full reversals in a statement, and no collection accounts.
-    ENTRY_KINDS = "0034"
-    # They need more database rights than `least_rights` lists.
-    LEAST_RIGHTS = "0038"
-    # They quarantine `bank.statement_closed`.
-    STATEMENT_BALANCES = "0040"
-    # They know no tolerance for underpaid orders.
-    SHORTAGES = "0042"
-    # They cannot return credits, and submit a refund whole under a single id.
-    CREDIT_RETURNS = "0043"
-    # They cannot match a credit with a surplus or a shortage.
-    SURPLUSES = "0048"
-    # They write a bank cursor without a MAC.
-    CURSOR_MACS = "0049"
-    # They send the refunds of an underpaid order in full.
-    NETTED_REFUNDS = "0059"
-    # They know no removed destinations.
-    DESTINATION_REMOVALS = "0060"
-    # They know no fees per split, periods from delivery, refunds after release or cancelled orders,
-    # and quarantine `provider.settled`.
-    ORDER_LIFECYCLE = "0068"
-    # They know no card payments.
-    CARDS = "0072"
-    # They know no split credits or sellers' repayments.
-    CREDIT_PARTS = "0074"
-    # They consume without a lease.
-    LEASES = "0076"
-    # They leave archives out of the hash chain.
-    ARCHIVES = "0077"
-    # They pair each refund line of a provider with a request, instead of comparing an order's
-    # totals, and know no reversal lines or reviewed settlements.
-    CARD_TOTALS = "0078"
-    # They refuse a transfer whose destination has `bic` or `account_type`.
-    DESTINATION_DETAILS = "0079"
-    # They know no seller page, holdback, payout schedule, seller verification or erasure.
-    SELLER_FEATURES = "0085"
-    # They know no period from funding, paused releases, cancelled payouts, assigned losses or credits.
-    PROMISES = "0091"
-    # They know none of the features that release 0.6 adds.
-    RELEASE_0_6 = "0116"
-    # They know none of the features that release 0.7 adds.
-    RELEASE_0_7 = "0123"
-    # They know none of the features that release 0.8 adds.
-    RELEASE_0_8 = "0126"
-    # They know none of the features that release 0.9 adds.
-    RELEASE_0_9 = "0137"
-    # They know none of the features that release 0.10 adds.
-    RELEASE_0_10 = "0148"
-    # They know none of the features that release 0.12 adds.
-    RELEASE_0_12 = "0151"
-    # They know none of the features that release 0.13 adds.
     RELEASE_0_13 = "0155"
 
     @property

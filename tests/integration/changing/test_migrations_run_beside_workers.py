@@ -306,5 +306,5 @@ def test_migrate_defers_a_contraction_and_runs_the_expand_migrations_after_it(
         assert revisions.pending_contraction(connection) == "9002"
         assert not _has_index(connection, "payments_bank_reference_key")
         oldest = connection.scalar(text("SELECT oldest_code FROM deployment"))
-        assert oldest == (oldest_code or "0087"), "the last contraction that excludes older code"
+        assert oldest == (oldest_code or "0166"), "the last contraction that excludes older code"
     engine.dispose()
