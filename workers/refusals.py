@@ -23,13 +23,8 @@ UNKNOWN_DESTINATION = Refused(Reason.UNKNOWN_DESTINATION, "the seller has no suc
 REMOVED_DESTINATION = Refused(Reason.UNKNOWN_DESTINATION, "the destination was removed")
 
 
-def refuse_until_finalized(problem: str) -> Refused:
-    """Refuse an event because a version gate is closed. `problem` is like "losses cannot be assigned"."""
-    return Refused(Reason.INVALID_DATA, f"{problem} {_UNTIL_FINALIZED}")
-
-
 def is_gate_refusal(detail: str) -> bool:
-    """Return whether a stored rejection's detail is from `refuse_until_finalized`."""
+    """Return whether a stored rejection is that of a closed version gate, as releases up to 0.12 had."""
     return detail.endswith(_UNTIL_FINALIZED)
 
 

@@ -10,7 +10,6 @@ from workers.refusals import (
     is_gate_refusal,
     is_new_passkey_refusal,
     refuse_new_passkey,
-    refuse_until_finalized,
 )
 
 # As releases up to 0.10.1 have stored them. Never change these.
@@ -28,7 +27,7 @@ STORED_FOR_PASSKEYS = [
 ]
 
 
-@pytest.mark.parametrize("detail", [*STORED_BY_GATES, refuse_until_finalized("it cannot be done").detail])
+@pytest.mark.parametrize("detail", STORED_BY_GATES)
 def test_stored_refusal_for_an_unfinalized_upgrade_is_recognized_by_its_text(detail):
     assert is_gate_refusal(detail)
     assert not is_new_passkey_refusal(detail)

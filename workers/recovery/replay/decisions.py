@@ -156,7 +156,7 @@ class UnreproducedEvent:
     is_transfer_taken: bool = False
     # The seller who may lack a passkey.
     seller_id: str | None = None
-    # Why a closed version gate rejected it; no event displaced it then. Older code could not read a new kind.
+    # Why a closed version gate rejected it; no event displaced it then.
     gate_refusal: str | None = None
 
 
