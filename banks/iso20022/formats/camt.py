@@ -73,13 +73,12 @@ def kind_of(path: Path, *, as_release_0_12: bool = False) -> tuple[MessageKind, 
 
 
 def read_statements(
-    path: Path, *, details: bool = True, zone: tzinfo | None = None, as_release_0_12: bool = False
+    path: Path, *, zone: tzinfo | None = None, as_release_0_12: bool = False
 ) -> Iterator[tuple[Statement, Entry | None]]:
     """
     Yield each entry with its statement, and each statement without an entry at its end.
 
-    A statement is complete only at its end, because balances may follow the entries. With `details` off,
-    entries have no transaction details and reading takes half the time. Days are those of `zone`.
+    A statement is complete only at its end, because balances may follow the entries. Days are those of `zone`.
 
     Raises:
         Unreadable: an entry or statement lacks or contradicts something that would be booked.
@@ -105,9 +104,8 @@ def read_statements(
             entry = next(element.iterancestors(f"{{*}}{_ENTRY}"), None)
             if entry is None:
                 raise Unreadable("TxDtls is outside any entry (Ntry)", line=element.sourceline)
-            if details:
-                amount = next(entry.iterchildren("{*}Amt"), None)
-                found.append(_detail(Fields(element), "" if amount is None else amount.get("Ccy", "")))
+            amount = next(entry.iterchildren("{*}Amt"), None)
+            found.append(_detail(Fields(element), "" if amount is None else amount.get("Ccy", "")))
         elif name == _ENTRY:
             parent = element.getparent()
             if parent is None or _name(parent) not in _STATEMENTS:

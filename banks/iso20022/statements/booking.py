@@ -48,9 +48,9 @@ from banks.iso20022.statements.lines import (
 from banks.iso20022.statements.observing import BookedStatement, Observer
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.periods import GapPart, Part, Period, divide, part_of_new_entry, part_of_repeat
-from banks.iso20022.statements.read_ahead import ReadAhead
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.releases import EarlierFiles
+from banks.iso20022.statements.statement_files import ReadAhead, StatementFile
 from banks.iso20022.statements.surveys import (
     Survey,
     balance_warning,
@@ -109,9 +109,8 @@ class StatementBook:
     def book(
         self,
         connection: Connection,
-        path: Path,
+        statements: StatementFile,
         file: str,
-        surveys: Sequence[Survey],
         *,
         rules: Rules,
         is_added: bool,
@@ -121,19 +120,17 @@ class StatementBook:
 
         A file that `is_added` has passed through an operator's hands, and must agree with what is booked.
         """
-        surveys = _as_first_read(surveys, rules)
+        surveys = _as_first_read(statements.surveys, rules)
         if not rules.as_release_0_11:
             refuse_imitated_entries(surveys, as_release_0_12=rules.as_release_0_12)
         overlaps = Overlaps(connection, self._profile, file)
         if not rules.as_release_0_3:
             overlaps.compare(surveys)
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
-        read = partial(read_statements, path, self._profile, as_release_0_12=rules.as_release_0_12)
-        batches = in_batches(read())
-        ahead = ReadAhead(connection, read)
+        batches = in_batches(statements.read())
+        ahead = ReadAhead(statements, partial(reading_store.keep_alive, connection))
         for position, surveyed in enumerate(surveys):
             tally = overlaps.tallies[file].get(position)
-            own_batches, read_ahead = ahead.divide(position, surveyed, iter(batches.__next__, []))
             reading = _Reading(
                 connection=connection,
                 vault=self._vault,
@@ -143,11 +140,11 @@ class StatementBook:
                 file=file,
                 summary=summary,
                 tally=tally,
-                read_ahead=None if rules.as_release_0_12 else read_ahead,
+                read_ahead=None if rules.as_release_0_12 else partial(ahead.entries_of, position),
                 observer=observer,
             )
             warned = len(summary.warnings)
-            reading.read(own_batches)
+            reading.read(iter(batches.__next__, []))
             if tally is not None and reading.compared.booked:
                 overlaps.overrule(tally, reading.compared.booked, reading.compared.new)
             if is_added:

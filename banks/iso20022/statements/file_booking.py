@@ -19,21 +19,25 @@ from banks.iso20022.statements.added_names import is_added
 from banks.iso20022.statements.booking import FileOutcome, StatementBook
 from banks.iso20022.statements.decisions import Rules
 from banks.iso20022.statements.observing import Observer
-from banks.iso20022.statements.surveys import Survey, survey
+from banks.iso20022.statements.statement_files import StatementFile, open_statement_file
+from banks.iso20022.statements.surveys import Survey
 
 
 @dataclass(frozen=True, slots=True)
 class ParsedFile:
     """A file after its first pass; `name` is its name in the journal."""
 
-    path: Path
     name: str
     sha256: str
     rules: Rules
     kind: MessageKind
-    surveys: Sequence[Survey]
+    statements: StatementFile
     reports: Sequence[StatusReport]
     returns: Sequence[AnnouncedReturn]
+
+    @property
+    def surveys(self) -> Sequence[Survey]:
+        return self.statements.surveys
 
 
 def parse_file(path: Path, profile: Profile, *, name: str, sha256: str, rules: Rules) -> ParsedFile:
@@ -43,13 +47,15 @@ def parse_file(path: Path, profile: Profile, *, name: str, sha256: str, rules: R
     reports = []
     if kind is MessageKind.STATUS:
         reports = answers.read_status_reports(path, profile.days.zone, as_release_0_12=is_old)
+    statements = StatementFile(surveys=[], read=lambda: iter(()))
+    if kind in ACCOUNT_MESSAGES:
+        statements = open_statement_file(path, profile, as_release_0_12=is_old)
     return ParsedFile(
-        path=path,
         name=name,
         sha256=sha256,
         rules=rules,
         kind=kind,
-        surveys=survey(path, profile, as_release_0_12=is_old) if kind in ACCOUNT_MESSAGES else [],
+        statements=statements,
         reports=reports,
         returns=answers.read_returns(path, as_release_0_12=is_old) if kind is MessageKind.RETURN else [],
     )
@@ -78,9 +84,8 @@ def _book_entries(
     if parsed.kind is not MessageKind.RETURN:
         return book.book(
             connection,
-            parsed.path,
+            parsed.statements,
             parsed.name,
-            parsed.surveys,
             rules=parsed.rules,
             is_added=is_added(parsed.name, parsed.sha256),
             observer=observer,

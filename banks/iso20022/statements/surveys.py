@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date
 from itertools import groupby
@@ -200,14 +200,12 @@ def _imitation(cause: str, *, otherwise: str = "") -> Unreadable:
 
 
 def read_statements(
-    path: Path, profile: Profile, *, details: bool = True, as_release_0_12: bool = False
+    path: Path, profile: Profile, *, as_release_0_12: bool = False
 ) -> Iterator[tuple[Statement, Entry | None]]:
     """Read a camt or MT940 file: each entry with its statement, and each statement alone at its end."""
     if format_of(path) is Format.MT940:
         return mt940.read_statements(path, profile.statements.mt940_encoding, as_release_0_12=as_release_0_12)
-    return camt.read_statements(
-        path, details=details, zone=profile.days.zone, as_release_0_12=as_release_0_12
-    )
+    return camt.read_statements(path, zone=profile.days.zone, as_release_0_12=as_release_0_12)
 
 
 def survey(
@@ -215,7 +213,6 @@ def survey(
     profile: Profile,
     keep_alive: Callable[[], object] = lambda: None,
     *,
-    details: bool = False,
     as_release_0_12: bool = False,
 ) -> list[Survey]:
     """Validate a whole file without booking anything; `keep_alive` is called for each entry.
@@ -223,14 +220,22 @@ def survey(
     Raises:
         Unreadable: it lacks or contradicts data needed for booking, or its account is not in the profile.
     """
+    return survey_entries(
+        read_statements(path, profile, as_release_0_12=as_release_0_12), profile, keep_alive
+    )
+
+
+def survey_entries(
+    read: Iterable[tuple[Statement, Entry | None]],
+    profile: Profile,
+    keep_alive: Callable[[], object] = lambda: None,
+) -> list[Survey]:
+    """Like `survey`, for what `read_statements` yields."""
     found: list[Survey] = []
     current: Survey | None = None
     first_currencies: dict[str, str] = {}
-    for statement, entry in read_statements(path, profile, details=details, as_release_0_12=as_release_0_12):
+    for statement, entry in read:
         keep_alive()
-        if entry is not None and not (details or entry.servicer_reference):
-            # Its id or its content key is in the details, which take as long again to read.
-            return survey(path, profile, keep_alive, details=True, as_release_0_12=as_release_0_12)
         current = current or Survey(statement)
         if entry is None:
             found.append(_with_account(replace(current, statement=statement), profile, first_currencies))

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from accounting.actions.disclosure import ReplyKey
-from banks.iso20022.statements import read_ahead
+from banks.iso20022.statements import statement_files
 from banks.iso20022.statements.feed import STATEMENT_CLOSED
 from tests.integration.banks.iso20022.exported_ranges import breaks, events
 from tests.workflow_support.by_hand import BankByHand
@@ -210,7 +210,7 @@ def test_whole_day_books_the_one_of_two_equal_amounts_that_is_missing(bank, form
 
 @pytest.mark.parametrize("held", [0, 100], ids=["parsed twice", "held in memory"])
 def test_several_statements_of_one_file_each_book_their_missing_equal_amount(bank, monkeypatch, held):
-    monkeypatch.setattr(read_ahead, "MAX_HELD_ENTRIES", held)
+    monkeypatch.setattr(statement_files, "MAX_HELD_TRANSACTIONS", held)
     true_bank = TrueBank.with_days((25, 25), (7,), (40, 40))
     deliver(bank, *(true_bank.export_intraday(day, [9])[1] for day in (MONDAY, WEDNESDAY)))
     bank.send(b"".join(true_bank.export_days(day, day, ids=NEW_IDS).content for day in DAYS[:3]))
