@@ -1,6 +1,5 @@
 """Publishes a bank's bookings to Holdfast, retrying until the broker confirms each event."""
 
-import json
 import random
 import secrets
 import threading
@@ -9,6 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Protocol
 
+import msgspec
 import structlog
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -128,12 +128,11 @@ def sign_events(events: Sequence[BankEvent], source: str, key: Ed25519PrivateKey
     if len(documents) == 1:
         webhook_id = events[0].id
         content_type = SINGLE_CONTENT_TYPE
-        document = _json(documents[0])
+        body = msgspec.json.encode(documents[0])
     else:
         webhook_id = secrets.token_hex(16)
         content_type = BATCH_CONTENT_TYPE
-        document = _json(documents)
-    body = document.encode()
+        body = msgspec.json.encode(documents)
     return Outgoing(
         exchange=INBOUND_EXCHANGE,
         routing_key=type_,
@@ -142,8 +141,3 @@ def sign_events(events: Sequence[BankEvent], source: str, key: Ed25519PrivateKey
         headers=sign_v1a(key, webhook_id, int(now.timestamp()), body),
         message_id=webhook_id,
     )
-
-
-def _json(document: object) -> str:
-    # With ASCII escapes, a batch of non-Latin text would exceed the message size limit.
-    return json.dumps(document, ensure_ascii=False)
