@@ -33,6 +33,11 @@ _ADDRESS_TAGS = {
     "region": "CtrySubDvsn",
     "country": "Ctry",
 }
+_OTHER_REMITTANCE = (
+    "RmtInf/Strd/RfrdDocInf/Nb",
+    "RmtInf/Strd/RfrdDocInf/RfrdDocNb",
+    "RmtInf/Strd/AddtlRmtInf",
+)
 _DIRECTIONS = {"CRDT": True, "DBIT": False}
 # BAI's opening and closing ledger balances, which some North American banks give as proprietary types.
 _BAI_OPENING = "010"
@@ -78,7 +83,7 @@ def read_statements(
     """
     Yield each entry with its statement, and each statement without an entry at its end.
 
-    A statement is complete only at its end, because balances may follow the entries. Days are those of `zone`.
+    A statement is complete only at its end, because balances may follow the entries. Days are in `zone`.
 
     Raises:
         Unreadable: an entry or statement lacks or contradicts something that would be booked.
@@ -337,7 +342,7 @@ def _detail(fields: Fields, entry_currency: str) -> Detail:
         servicer_reference=given(fields.first("Refs/AcctSvcrRef")),
         message_id=given(fields.first("Refs/MsgId")),
         payment_information_id=given(fields.first("Refs/PmtInfId")),
-        other_ids=(*fields.all("Refs/InstrId"), *fields.all("Refs/Prtry/Ref")),
+        other_ids=fields.all("Refs/InstrId", "Refs/Prtry/Ref"),
         # Banks give fractions of minor units for foreign-currency payments; the entry's amount is booked.
         amount_minor=_amount_in(fields, path, currency) if path else None,
         currency=currency,
@@ -348,11 +353,7 @@ def _detail(fields: Fields, entry_currency: str) -> Detail:
         creditor=_party(fields, "Cdtr"),
         text=fields.all("RmtInf/Ustrd"),
         structured=fields.all("RmtInf/Strd/CdtrRefInf/Ref") or fields.all("RmtInf/Strd/CdtrRefInf/CdtrRef"),
-        other_remittance=tuple(
-            value.strip()
-            for name in ("RfrdDocInf/Nb", "RfrdDocInf/RfrdDocNb", "AddtlRmtInf")
-            for value in fields.all(f"RmtInf/Strd/{name}")
-        ),
+        other_remittance=tuple(map(str.strip, fields.all(*_OTHER_REMITTANCE))),
         information=fields.first("AddtlTxInf"),
         is_return=fields.has("RtrInf"),
         return_reason=fields.first("RtrInf/Rsn/Cd", "RtrInf/RtrRsn/Cd", "RtrInf/Rsn/Prtry"),
@@ -395,6 +396,8 @@ def _charges(fields: Fields, currency: str) -> int:
 
 
 def _code(fields: Fields) -> str:
+    if not fields.has("BkTxCd"):
+        return ""
     parts = ("BkTxCd/Domn/Cd", "BkTxCd/Domn/Fmly/Cd", "BkTxCd/Domn/Fmly/SubFmlyCd")
     return "/".join(filter(None, map(fields.first, parts)))
 

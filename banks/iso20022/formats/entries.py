@@ -1,8 +1,10 @@
 """Statements and their entries as plain values, independent of file format and message version."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import date, datetime
 from enum import StrEnum
+
+from msgspec import Struct
 
 
 class EntryFormat(StrEnum):
@@ -14,20 +16,21 @@ class EntryFormat(StrEnum):
     MT940 = "mt940"
 
 
-@dataclass(frozen=True, slots=True)
-class Party:
-    """A payer or payee; name and account are excluded from `repr`."""
+class Party(Struct, frozen=True):
+    """A payer or payee; name, account and address are excluded from `repr`."""
 
-    name: str = field(default="", repr=False)
-    account: str = field(default="", repr=False)
+    name: str = ""
+    account: str = ""
     # Needed with an account number that is not an IBAN: such numbers are unique only within a bank.
     bank_code: str = ""
     # A payer's structured address, by the field names of `PostalAddress`; not validated.
-    address: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    address: tuple[tuple[str, str], ...] = ()
+
+    def __repr__(self) -> str:
+        return f"Party(bank_code={self.bank_code!r})"
 
 
-@dataclass(frozen=True, slots=True)
-class Detail:
+class Detail(Struct, frozen=True):
     """One transaction within a bank entry; amounts are minor units, where the bank gives them."""
 
     end_to_end_id: str = ""
@@ -62,8 +65,7 @@ class Detail:
     own_code: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(Struct, frozen=True):
     """One entry of a bank statement; only `is_credit` determines its sign.
 
     `connector.breakdowns` stores entries as JSON, so a new field needs a default.

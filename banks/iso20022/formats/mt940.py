@@ -9,9 +9,10 @@ import codecs
 import logging
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta
-from functools import partial
+from functools import cached_property, partial
 from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -98,13 +99,16 @@ class _Field:
     header_line: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _Entry(Entry):
+class _Entry(Entry, frozen=True, dict=True):
     earlier: Entry | None = None
     unstructured: Entry | None = None
     # The parts that the bank writes. Finding IBANs in them is slow, and few entries need it.
-    bank_texts: tuple[str, ...] = field(default=(), repr=False)
-    purpose: tuple[str, ...] = field(default=(), repr=False)
+    bank_texts: tuple[str, ...] = ()
+    purpose: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        """Leave out the texts, which have the payer's name and account."""
+        return f"Entry(line={self.line}, signed_minor={self.signed_minor}, booked_on={self.booked_on})"
 
     @property
     def subfields(self) -> tuple[str, ...]:
@@ -118,7 +122,7 @@ class _Entry(Entry):
     def as_release_0_11(self) -> Entry:
         return self.unstructured or self
 
-    @property
+    @cached_property
     def other_ibans(self) -> tuple[str, ...]:
         found = {iban for text in self.bank_texts for iban in find_ibans(text)}
         # Banks copy the payer's end-to-end id into :61:.

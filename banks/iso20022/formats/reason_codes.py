@@ -11,6 +11,8 @@ _ISO_CODE = re.compile(r"[A-Z]{4}")
 
 def reason_code(reason: str) -> str:
     """Return the code with which a bank's reason begins: `NARR` if there is only text, and empty for none."""
+    if not reason.strip():
+        return ""
     words = re.split(r"[\s/:,]+", reason.strip())
     is_code = _OWN_CODE.fullmatch(words[0]) or (len(words) == 1 and _ISO_CODE.fullmatch(words[0]))
-    return words[0] if is_code or not reason.strip() else NARRATIVE
+    return words[0] if is_code else NARRATIVE

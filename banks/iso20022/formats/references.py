@@ -135,13 +135,16 @@ class ReferenceFinder:
         """Return the references of either kind that any field may mean, normalized, except `reference`."""
         wrapped = (detail.text, detail.other_remittance, entry.information.splitlines())
         ids = (detail.end_to_end_id, detail.payment_information_id, detail.message_id, *detail.other_ids)
-        sources = {*map(text_of, wrapped), _typed_text(entry, detail), detail.information}
-        sources |= {*detail.structured, *ids}
-        # Check digits make it safe to let a reference end with its line.
-        spaced = map(" ".join, (*wrapped, entry.subfields))
-        found = {reading for text in sources.union(spaced) for reading in find_creditor_readings(text)}
+        sources = {*detail.structured, *ids, detail.information}
+        spaced: set[str] = set()
+        if any(wrapped) or entry.subfields:
+            sources |= {*map(text_of, wrapped), _typed_text(entry, detail)}
+            # Check digits make it safe to let a reference end with its line.
+            spaced = {*map(" ".join, (*wrapped, entry.subfields))}
+        readings = {text: find_creditor_readings(text) for text in sources | spaced if text}
+        found = set[str]().union(*readings.values())
         for source in sources - {"", reference} if self.has_patterns else ():
-            creditors = find_creditor_readings(source)
+            creditors = readings[source]
             candidates = self._matches([source]) | self._retyped(source)
             found.update(candidate for candidate in candidates if not _is_part_of_any(candidate, creditors))
         found = {comparable(candidate.strip()) for candidate in (*found, *detail.structured)} - {

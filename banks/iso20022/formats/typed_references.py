@@ -9,8 +9,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations
-
-from stdnum.iso7064 import mod_97_10
+from string import ascii_uppercase
 
 _LONGEST = 35
 # Trying every position for more separators than these would take too long.
@@ -18,7 +17,7 @@ _MOST_SEPARATORS = 4
 _SEPARATOR = re.compile(r"[\s.\-\u2010-\u2015]")
 _START = re.compile(r"(?<![^\W_])[A-Z0-9]")
 # A word ends here, or another word follows a number without a space.
-_END = re.compile(r"(?![^\W_])|(?<=[0-9])(?=[A-Z]{3})")
+_END = re.compile(rf"(?<!{_SEPARATOR.pattern})(?![^\W_])|(?<=[0-9])(?=[A-Z]{{3}})")
 _DATE = re.compile(
     r"(?<![0-9])(?<![0-9][.-])"
     r"(?:(?:0?[1-9]|[12][0-9]|3[01])([.-])(?:0?[1-9]|1[0-2])\1(?:20)?[0-9]{2}|20[0-9]{2}-[01][0-9]-[0-3][0-9])"
@@ -26,6 +25,7 @@ _DATE = re.compile(
 )
 # ISO 11649: `RF`, two check digits, and up to 21 letters and digits.
 _CREDITOR_REFERENCE = re.compile(r"RF[0-9]{2}[A-Z0-9]{1,21}")
+_LETTERS_AS_NUMBERS = {ord(letter): str(int(letter, 36)) for letter in ascii_uppercase}
 _GAP = rf"{_SEPARATOR.pattern}*"
 _CREDITOR_START = re.compile(rf"(?<![^\W_])R{_GAP}F")
 _CREDITOR_RUN = re.compile(rf"(?=(R{_GAP}F(?:{_GAP}[0-9]){{2}}(?:{_GAP}[A-Z0-9]){{1,31}}[0-9]*))")
@@ -46,7 +46,8 @@ def is_creditor_reference(text: str) -> bool:
     """Whether a text without separators is an ISO 11649 reference with valid check digits."""
     if not _CREDITOR_REFERENCE.fullmatch(text):
         return False
-    return mod_97_10.is_valid(text[4:] + text[:4])
+    # A text has many readings to check, and `stdnum` takes five times as long for each.
+    return int((text[4:] + text[:4]).translate(_LETTERS_AS_NUMBERS)) % 97 == 1
 
 
 def find_creditor_references(text: str) -> set[str]:
@@ -145,11 +146,9 @@ def _may_match_separator(element: str) -> bool:
 def _readings(text: str, start: int) -> Iterator[str]:
     """Yield the text from `start` to the end of each following word, without separators."""
     read = ""
-    for position in range(start, len(text)):
-        if _SEPARATOR.match(text, position):
-            continue
-        read += text[position]
+    for end in _END.finditer(text, start + 1):
+        read += _SEPARATOR.sub("", text[start : end.start()])
         if len(read) > _LONGEST:
             return
-        if _END.match(text, position + 1):
-            yield read
+        yield read
+        start = end.start()

@@ -28,62 +28,67 @@ _MAX_TAG = 128
 _CONTROLS = bytes(code for code in range(1, 32) if code not in b"\t\n\r")
 _WITHOUT_CONTROLS = bytes.maketrans(_CONTROLS, b" " * len(_CONTROLS))
 _MESSAGE_END = re.compile(
-    rb"</(?:[\w.-]+:)?(BkToCstmrStmt|BkToCstmrAcctRpt|BkToCstmrDbtCdtNtfctn|CstmrPmtStsRpt|PmtRtr)(?:V\d\d)?\s*>"
+    rb"</(?:[\w.-]++:)?(BkToCstmrStmt|BkToCstmrAcctRpt|BkToCstmrDbtCdtNtfctn|CstmrPmtStsRpt|PmtRtr)(?:V\d\d)?\s*>"
 )
 # Deeper than any message nests; libxml2 itself stops at 256.
 _MAX_DEPTH = 64
 # Longer than any name and path in a message. Each of an element's children repeats its path in memory.
-_LONG_NAME = re.compile(rb"<[^\s<>]{129}")
+_LONG_NAME = b"<" + b"x" * 129
+# Turns all that can be part of a name into `x`. A regular expression would search ten times as long.
+_NAMES_AS_X = bytes(code if code in b"<> \t\n\r" else ord("x") for code in range(256))
 _MAX_PATH = 400
 _DECLARATION = re.compile(rb"<\?xml\s[^>]*>")
-_ENTRY_END = re.compile(rb"</(?:[\w.-]+:)?Ntry\s*>")
+_ENTRY_END = re.compile(rb"</(?:[\w.-]++:)?Ntry\s*>")
 _ENCODING_ERRORS = (etree.ErrorTypes.ERR_INVALID_ENCODING, etree.ErrorTypes.ERR_UNSUPPORTED_ENCODING)
 
 
 class Fields:
-    """An XML subtree's texts by path of local names; "" is the root and `path@Ccy` a currency attribute."""
+    """An XML subtree's texts by path of local names; "" is the root and `path@Ccy` an amount's currency."""
 
-    __slots__ = ("_values", "line")
+    __slots__ = ("_texts", "line")
 
     def __init__(self, element: etree._Element) -> None:
-        self._values: dict[str, list[str]] = {"": [element.text or ""]}
+        # Each element has its path here, but only texts that are not blank are listed.
+        self._texts: dict[str, list[str]] = {"": [element.text] if (element.text or "").strip() else []}
         self.line: int | None = element.sourceline
         self._collect(element, "", _MAX_DEPTH)
 
     def first(self, *paths: str) -> str:
         """Return the first non-blank text at any of these paths; empty if there is none."""
         for path in paths:
-            for value in self._values.get(path, ()):
-                if stripped := value.strip():
-                    return stripped
+            if texts := self._texts.get(path):
+                return texts[0].strip()
         return ""
 
-    def all(self, path: str) -> tuple[str, ...]:
-        return tuple(value for value in self._values.get(path, ()) if value and not value.isspace())
+    def all(self, *paths: str) -> tuple[str, ...]:
+        """Return the non-blank texts at these paths, with any white space around them."""
+        found: tuple[str, ...] = ()
+        for path in paths:
+            if texts := self._texts.get(path):
+                found += tuple(texts)
+        return found
 
     def has(self, path: str) -> bool:
         """Whether an element exists at this path, even an empty one."""
-        return path in self._values
+        return path in self._texts
 
     def _collect(self, element: etree._Element, above: str, depth: int) -> None:
         if not depth:
             raise Unreadable("nested too deeply", line=self.line)
-        values = self._values
         for child in element:
             tag = child.tag
             # Comments, processing instructions and entities have no name.
             if not isinstance(tag, str):
                 continue
-            path = above + tag[tag.rfind("}") + 1 :]
+            path = above + tag.rpartition("}")[2]
             if len(path) > _MAX_PATH:
                 continue
-            text = child.text or ""
-            if "\n" in text or "\t" in text:
-                text = " ".join(text.split())
-            values.setdefault(path, []).append(text)
-            currency = child.get("Ccy")
-            if currency is not None:
-                values.setdefault(f"{path}@Ccy", []).append(currency)
+            texts = self._texts.setdefault(path, [])
+            text = child.text
+            if text and not text.isspace():
+                texts.append(" ".join(text.split()) if "\n" in text or "\t" in text else text)
+            if path.endswith("Amt") and (currency := child.get("Ccy", "")).strip():
+                self._texts.setdefault(f"{path}@Ccy", []).append(currency)
             if len(child):
                 self._collect(child, f"{path}/", depth - 1)
 
@@ -173,7 +178,7 @@ class _Source:
     def _wrapped(self, chunks: Iterator[bytes], *, allows_long_names: bool) -> Iterator[bytes]:
         yield f'<?xml version="1.0" encoding="{self.encoding}"?><file>'.encode()
         for chunk, markup in _with_markup(chunks):
-            if not allows_long_names and _LONG_NAME.search(markup):
+            if not allows_long_names and _LONG_NAME in markup.translate(_NAMES_AS_X):
                 raise Unreadable("has an element whose name is longer than any in a bank message")
             self._require_one_encoding(markup)
             if any(word in markup for word in _FORBIDDEN):
@@ -252,7 +257,7 @@ def read_elements(
         )
         try:
             for _, element in events:
-                name = element.tag[element.tag.rfind("}") + 1 :]
+                name = element.tag.rpartition("}")[2]
                 source.unread_bytes = 0
                 yield name, element
                 element.clear(keep_tail=False)

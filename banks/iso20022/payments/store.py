@@ -2,10 +2,11 @@
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from datetime import date, datetime
+from datetime import datetime
 from enum import StrEnum
 from typing import Any
 
+import msgspec
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import verdict_sql
@@ -43,15 +44,15 @@ def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, retu
         SELECT {columns} FROM json_populate_recordset(NULL::connector.{table}, CAST(:rows AS json))
         ON CONFLICT DO NOTHING RETURNING {returning}
     """)
-    return list(connection.execute(statement, {"rows": json.dumps(rows, default=_plain)}).scalars())
+    return list(connection.execute(statement, {"rows": _as_json(rows)}).scalars())
 
 
-def _plain(value: object) -> str:
-    if isinstance(value, bytes):
-        return f"\\x{value.hex()}"
-    if isinstance(value, date):
-        return value.isoformat()
-    raise TypeError(type(value).__name__)
+def _as_json(rows: Sequence[Row]) -> str:
+    return msgspec.json.encode([*map(_with_bytea_literals, rows)]).decode()
+
+
+def _with_bytea_literals(row: Row) -> Row:
+    return {name: f"\\x{value.hex()}" if isinstance(value, bytes) else value for name, value in row.items()}
 
 
 def claim_journal(connection: Connection, bank_id: str) -> str:
@@ -152,7 +153,7 @@ def set_routes(connection: Connection, rows: Sequence[Row]) -> None:
             FROM json_populate_recordset(NULL::connector.transfers, CAST(:rows AS json)) AS r
             WHERE t.end_to_end_id = r.end_to_end_id
         """),
-        {"rows": json.dumps(rows, default=_plain)},
+        {"rows": _as_json(rows)},
     )
 
 

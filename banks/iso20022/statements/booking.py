@@ -292,6 +292,7 @@ class _Reading:
     new_days: set[date] = field(default_factory=set)
     # Occurrences per entry identity: two identical entries are two bookings.
     seen: Counter[bytes] = field(default_factory=Counter)
+    scopes: dict[date, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.writer = LineWriter(
@@ -627,8 +628,10 @@ class _Reading:
     def _next_id(self, entry: Entry) -> str:
         surveyed = self.surveyed
         day = entry.id_day
+        if day not in self.scopes:
+            self.scopes[day] = surveyed.scope(day)
         identity = identity_of(
-            entry, surveyed.number, surveyed.scope(day), by_entry_reference=self.rules.as_release_0_2
+            entry, surveyed.number, self.scopes[day], by_entry_reference=self.rules.as_release_0_2
         )
         self.seen[identity] += 1
         return statement_line(identity, day, self.seen[identity])

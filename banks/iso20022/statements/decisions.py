@@ -6,8 +6,11 @@ that no rule explains is published as `other` for manual review, never as the re
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import Self
+
+from msgspec import Struct
 
 from banks.ibans import is_iban
 from banks.iso20022.formats.answers import NO_REASON
@@ -117,8 +120,7 @@ class Rules:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class Line:
+class Line(Struct, frozen=True):
     """
     One statement line as published to Holdfast; minor units.
 
@@ -266,8 +268,7 @@ def _marked_debited(transfers: Sequence[OurTransfer], settled_ids: Collection[st
     ]
 
 
-@dataclass(frozen=True, slots=True)
-class _Explanation:
+class _Explanation(Struct, frozen=True):
     entry: Entry
     account: str
     known: Known

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import date
+from functools import lru_cache
 from typing import NamedTuple
 
 from banks.iso20022.formats.entries import Detail, Entry
@@ -84,8 +85,13 @@ def _digest(content: str) -> bytes:
 
 def statement_line(identity: bytes, day: date, ordinal: int, part: int = 0) -> str:
     """Build a line's id: stable for the same entry, with an ordinal that separates identical entries."""
-    name = f"{day:%Y%m%d}-{identity.hex()}"
+    name = f"{_compact(day)}-{identity.hex()}"
     return name + (f"-{ordinal}" if ordinal > 1 else "") + (f".{part}" if part else "")
+
+
+@lru_cache
+def _compact(day: date) -> str:
+    return f"{day:%Y%m%d}"
 
 
 def references_of(entry: Entry) -> list[str]:

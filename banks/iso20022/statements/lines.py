@@ -1,10 +1,10 @@
 """Stores statement lines in the connector's journal, and updates the transfers and batches they affect."""
 
 import hashlib
-import json
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -52,11 +52,11 @@ MAX_ID = 64
 BATCH = 500
 # Id suffixes of an entry's first line: unsplit, split by its own details, or split by a camt.054.
 FIRST_LINES = ("", ".1", ".b1")
+_UNPRINTABLE = re.compile("[^ -~]")
 _COPIED = ("account", "sequence", "page", "first_day", "last_day", "currency", "closing_minor", "format")
 
 
-@dataclass(frozen=True, slots=True)
-class _Place:
+class _Place(msgspec.Struct, frozen=True):
     """The statement, dates and bank reference that all lines of one entry share, in published form."""
 
     statement_id: str
@@ -87,6 +87,7 @@ class LineWriter:
         self._rules = rules
         self._file = file
         self._account = surveyed.statement.account
+        self._published_account = printable(self._account)[:MAX_ID]
         self._number = surveyed.number
         self._message_id = surveyed.statement.message_id
         self._provider_accounts = find_provider_accounts(connection)
@@ -368,7 +369,7 @@ class LineWriter:
             "currency": line.currency,
             "booked_at": place.booked_at,
             "statement_line": name,
-            "account": printable(self._account)[:MAX_ID],
+            "account": self._published_account,
             "statement_id": place.statement_id,
             "kind": line.kind.value,
         }
@@ -392,7 +393,7 @@ class LineWriter:
             # Only a refund outside SEPA needs the address.
             if line.payer.address and not is_within_sepa(line.currency, self._number, line.payer.account):
                 content.append(dict(line.payer.address))
-            payer = self._vault.encrypt(json.dumps(content).encode(), payer_context(name))
+            payer = self._vault.encrypt(msgspec.json.encode(content), payer_context(name))
         return {
             "statement_line": name,
             "is_credit": line.is_credit,
@@ -449,7 +450,7 @@ def in_batches(read: Iterator[tuple[object, Entry | None]]) -> Iterator[list[Ent
 
 def printable(text: str) -> str:
     """Replace all but printable ASCII with `?`, for fields that the event contract restricts to it."""
-    return "".join(character if " " <= character <= "~" else "?" for character in text)
+    return _UNPRINTABLE.sub("?", text)
 
 
 def version_id(statement_id: str, version: int) -> str:

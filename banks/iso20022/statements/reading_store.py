@@ -13,6 +13,7 @@ from banks.iso20022.payments.upload_store import is_cancelled_sql
 from banks.iso20022.statements.continuity import ReadStatement
 from banks.iso20022.statements.decisions import BookedCredit, Known, OurTransfer
 from banks.iso20022.statements.duplicates import BookedAmount, BookedEntry
+from infra.postgres.arrays import text_array
 from infra.postgres.lookups import lookup_sql
 
 _TRANSFER = """
@@ -178,7 +179,7 @@ def _transfers(connection: Connection, condition: str, ids: Collection[str]) -> 
 def _select(connection: Connection, statement: str, ids: Collection[str], **more: object) -> list[Row]:
     if not ids:
         return []
-    return [*connection.execute(text(statement), {"ids": list(ids), **more}).mappings()]
+    return [*connection.execute(text(statement), {"ids": text_array([*ids]), **more}).mappings()]
 
 
 def find_stored(connection: Connection, names: Sequence[str]) -> dict[str, str]:
@@ -257,7 +258,7 @@ def find_breakdowns(
                 AND (servicer_reference = ANY(:references) OR message_id = ANY(:message_ids))
             ORDER BY seq
         """),
-        {"account": account, "references": list(references), "message_ids": list(message_ids)},
+        {"account": account, "references": text_array([*references]), "message_ids": list(message_ids)},
     )
     return [*rows.mappings()]
 

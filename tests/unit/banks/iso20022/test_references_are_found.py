@@ -1,6 +1,6 @@
 """A payment reference is found wherever the payer wrote it. An ambiguous one is not used."""
 
-from dataclasses import replace
+from copy import replace
 from random import Random
 from textwrap import wrap
 from types import SimpleNamespace
