@@ -159,7 +159,7 @@ password_resets = Table(
     *dual_control_columns(),
     moment("valid_until", nullable=True),
     moment("cancelled_at", nullable=True),
-    # How the shop confirmed the seller's identity. With it, accounts that were not paid before need review.
+    # How the shop confirmed the seller's identity.
     Column("identity_check", Text, nullable=True),
     CheckConstraint(
         "(decided_by IS NULL) = (decided_at IS NULL) AND (valid_until IS NULL) = (decided_at IS NULL)",

@@ -93,6 +93,7 @@ class Shop(World):
     def cleared(self):
         """Return the sellers whose withdrawal is accepted, or waits for nothing but its cooling-off."""
         query = """SELECT seller_id FROM withdrawals WHERE shop_id = :shop
+                   AND withdrawal_id = 'w-' || seller_id
                    AND (state = 'accepted' OR state = 'pending' AND pending_reason = 'cooling_off')"""
         return {seller for (seller,) in self.harness.execute(query, shop=self.shop)}
 
@@ -152,7 +153,7 @@ def test_terminal_batch_approval_warns_of_resets_and_shared_accounts(shop):
     for seller in ("bob", "cy"):
         shop.enrol(seller, THIEFS)
         shop.withdraw(seller)
-    reset_without_a_check(shop, "ann")
+    withdraw_to_a_paid_account_after_a_reset(shop, "ann")
     declined = shop.run("ben", "proposal", "approve", shop.propose_batch(), stream=Terminal)
     assert "seller ann: operators reset the password" in declined.err
     assert "share an account number: bob, cy" in declined.err
@@ -197,18 +198,17 @@ def test_cancelling_a_password_reset_request_rejects_its_proposal(shop, staff):
     assert shop.cleared() == {"ann"}
 
 
-def reset_without_a_check(shop, seller):
-    shop.harness.send_seller_requests(enrolment := shop.platform.enrols(seller, password=NEW_PASSWORD))
-    shop.by_two("seller", "reset-password", shop.shop, seller, "--event", enrolment.envelope.id)
-    shop.send(shop.platform.sets_password(seller, NEW_PASSWORD))
-    shop.withdraw(seller, password=NEW_PASSWORD)
+def withdraw_to_a_paid_account_after_a_reset(shop, seller):
+    shop.harness.seller_withdraws(shop.platform.withdraws(seller, 100))
+    shop.reset(seller)
+    shop.withdraw(seller, 80_000, password=NEW_PASSWORD)
 
 
 def test_batch_warns_of_every_reset_even_after_a_refused_approval(shop, staff, monkeypatch):
     monkeypatch.setattr(decisions, "_SELLERS_NAMED", 1)
     shop.enrol("bob")
     for seller in ("ann", "bob"):
-        reset_without_a_check(shop, seller)
+        withdraw_to_a_paid_account_after_a_reset(shop, seller)
     number = shop.propose_batch()
     ben = staff.browser(staff.ben)
     assert shop.run("ada", "shop", "suspend", shop.shop, *WHY).exit_code == 0
@@ -227,7 +227,7 @@ def test_batch_warns_of_every_reset_even_after_a_refused_approval(shop, staff, m
 def test_legacy_batch_approval_skips_a_withdrawal_whose_password_reset_warning_was_not_shown(shop):
     shop.enrol("bob")
     shop.withdraw("bob")
-    reset_without_a_check(shop, "ann")
+    withdraw_to_a_paid_account_after_a_reset(shop, "ann")
     number = shop.propose_batch()
     with shop.harness.engine.begin() as connection:
         connection.exec_driver_sql("SET LOCAL session_replication_role = replica")

@@ -249,7 +249,7 @@ class ResetPassword(Command):
         return self._result("proposed", f"{by} proposed to reset the password; it needs a second operator")
 
     def _require_check_for_passkey(self, connection: Connection, check: str | None) -> None:
-        """Without an identity check, the accounts of whoever uses the reset would be paid unreviewed."""
+        """Whoever uses the reset replaces the passkey too, so the shop must have confirmed who asks."""
         key = (self.shop, self.seller)
         if check is None and (
             find_sellers(connection, [key])[key].passkey or requires_passkey(connection, self.shop)

@@ -216,8 +216,8 @@ def awaits_first_review_sql(destination: str) -> str:
     """
     Return the SQL condition that a payout to a destination needs review because of a password reset.
 
-    Whoever has taken over a seller's login at the shop can request a reset and may pass its identity check.
-    Only an account that was paid before the latest such reset, or approved since, counts as the seller's.
+    Whoever has the shop's key or a seller's login at the shop can request a reset, or use an approved one.
+    Only an account that was paid before the latest reset, or approved since, counts as the seller's.
     """
     seller = f"({destination}.shop_id, {destination}.seller_id)"
     return f"""(
@@ -230,8 +230,7 @@ def awaits_first_review_sql(destination: str) -> str:
               AND (paid.state = 'settled' AND paid.ended_at < reset.at
                    OR review.verdict = 'approve' AND review.decided_at > reset.at)) END
         FROM (SELECT max(r.decided_at) AS at FROM password_resets AS r
-              WHERE (r.shop_id, r.seller_id) = {seller} AND r.identity_check IS NOT NULL
-                AND r.cancelled_at IS NULL) AS reset)"""
+              WHERE (r.shop_id, r.seller_id) = {seller} AND r.cancelled_at IS NULL) AS reset)"""
 
 
 def undecided_resets_sql(seller: str) -> str:

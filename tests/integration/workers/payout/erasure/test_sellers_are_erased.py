@@ -218,7 +218,7 @@ def test_payout_returned_after_erasure_is_kept_until_the_seller_enrols_again(har
     assert to_do(harness, seller) == []
     to_old = platform.withdraws(seller, 10_000, password=NEW_PASSWORD)
     to_new = platform.withdraws(seller, 10_000, password=NEW_PASSWORD, destination_id="d-3")
-    assert reasons(harness.seller_withdraws(to_old, to_new)) == ["unknown_destination", "cooling_off"]
+    assert reasons(harness.seller_withdraws(to_old, to_new)) == ["unknown_destination", "under_review"]
     retain(harness, days_later=31)
     assert stored_accounts(harness, seller) == ["d-3"]
 

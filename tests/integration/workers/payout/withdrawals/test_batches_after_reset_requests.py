@@ -219,6 +219,8 @@ def test_batch_pays_after_an_approved_reset_and_warns_about_it(shop):
     for operator in ("ada", "ben"):
         run(shop.harness, reset, operator=operator)
     shop.send(shop.platform.sets_password(seller, NEW_PASSWORD))
+    reviewed = shop.withdraw(seller, 2_000, password=NEW_PASSWORD)
+    shop.review(ApproveWithdrawal, reviewed, "ada", "ben")
     shop.withdraw(seller, password=NEW_PASSWORD)
     assert f"recently reset the password of {seller}" in shop.batch().warning
-    assert shop.paid() == [6_000]
+    assert shop.paid() == [2_000, 6_000]

@@ -70,9 +70,9 @@ REFUSED = ("withdrawal.rejected", "wrong_password")
 WITHDRAWAL_ACCEPTED = ("withdrawal.accepted", None)
 
 
-def test_reset_approved_by_two_operators_allows_a_new_password_with_cooling_off(
-    harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
-) -> None:
+def test_reset_approved_by_two_operators_allows_a_new_password_with_review_and_cooling_off(
+    harness, platform, *, seller, request_id, reset, cli
+):
     harness.execute(
         "UPDATE sellers SET failed_attempts = 15, locked_by_failures = true WHERE seller_id = :s", s=seller
     )
@@ -92,7 +92,10 @@ def test_reset_approved_by_two_operators_allows_a_new_password_with_cooling_off(
     assert first_answer(emitted) == ("seller.accepted", None)
     assert try_withdrawal(harness, platform, seller, PASSWORD) == REFUSED
     [waits] = harness.seller_withdraws(platform.withdraws(seller, 1, password=NEW_PASSWORD))
-    assert (waits.type, waits.data["reason"]) == ("withdrawal.pending", "cooling_off")
+    assert (waits.type, waits.data["reason"]) == ("withdrawal.pending", "under_review")
+    approval = ("withdrawal", "approve", platform.shop, waits.data["withdrawal_id"], "--why", "confirmed")
+    for name in ("ada", "grace"):
+        assert cli(*approval, "--by", name).exit_code == 0
     assert (
         harness.value(
             "SELECT extract(epoch FROM pending_until - password_changed_at) FROM withdrawals"
@@ -306,7 +309,7 @@ def test_expired_reset_leaves_no_valid_password_until_another_reset(
     assert (
         first_answer(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1] is None
     )
-    assert try_withdrawal(harness, platform, seller, NEW_PASSWORD) == ("withdrawal.pending", "cooling_off")
+    assert try_withdrawal(harness, platform, seller, NEW_PASSWORD) == ("withdrawal.pending", "under_review")
 
 
 def test_enrolment_in_progress_sets_no_password_if_the_reset_expires(

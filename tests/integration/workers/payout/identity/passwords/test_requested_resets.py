@@ -119,6 +119,15 @@ def test_a_reset_is_recorded_with_its_identity_check_and_sets_one_password(marke
     assert to_do(market) == []
 
 
+def test_reset_without_an_identity_check_sends_a_new_account_to_review(market):
+    rejected = market.platform.enrols("ada", password=NEW, destination_id="guess", destination=THIEF)
+    assert answer(market, rejected) == ("seller.rejected", "wrong_password")
+    for by in ("ben", "cy"):
+        decide(market, by, event=rejected.envelope.id)
+    market.enrol("ada", password=NEW, destination_id="thief", destination=THIEF)
+    assert withdraw(market, "thief")[1] == "under_review"
+
+
 def test_after_a_reset_only_paid_or_approved_accounts_skip_review(market):
     market.withdraw("ada", 100)
     market.enrol("ada", destination_id="unpaid", destination=SECOND_ACCOUNT)
