@@ -118,7 +118,9 @@ def test_operators_commands_import_slow_libraries_only_when_they_use_them() -> N
     )
     imported = _imported_by(f"cli.build_app{groups}")
     assert "workers.payout.bank" in imported
-    assert imported & {"aiohttp", "alembic", "holidays", "httpx", "jinja2", "joserfc", "uvicorn"} == set()
+    assert (
+        imported & {"aiohttp", "alembic", "bs4", "holidays", "httpx", "jinja2", "joserfc", "uvicorn"} == set()
+    )
 
 
 def test_waiting_for_a_command_imports_no_other_command() -> None:
