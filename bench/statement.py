@@ -86,7 +86,7 @@ def connector_steps(*, entries: int, rounds: int) -> Iterator[tuple[str, Callabl
 
 def _fund_by_statement(holdfast: Holdfast, account: _Account, entries: int) -> Figures:
     answers = holdfast.system.answers
-    connector = read_json_object(holdfast.installation.folders.state)["processes"][BANK_PROCESS]
+    connector = read_json_object(holdfast.installation.folders.state)["processes"][f"{BANK_PROCESS}.1"]
     account.deliver_statement(_hold_orders(holdfast, entries))
     stopwatch = Stopwatch({"connector": connector["pid"]})
     answers.wait_for("order.funded", 1)
