@@ -4,11 +4,13 @@ import hashlib
 import threading
 from collections.abc import Sequence
 
+import msgspec
 from sqlalchemy import Connection, Engine, text
 
 from banks.amounts import booked_at
 from banks.publishing import BankEvent
 from banks.settlements import store as settlement_store
+from infra.postgres.arrays import text_array
 from schemas.bank_statement_closed import BankStatementClosed
 from schemas.envelope import MAX_BATCH_EVENTS
 from schemas.fields import format_rfc3339
@@ -54,7 +56,7 @@ class JournalFeed:
                             AND (is_credit OR data->>'takes_back' IS NULL OR statement_line = ANY(:linked))
                     """),
                     {
-                        "lines": [event.data["statement_line"] for event in events],
+                        "lines": text_array([str(event.data["statement_line"]) for event in events]),
                         "linked": [
                             event.data["statement_line"] for event in events if "takes_back" in event.data
                         ],
@@ -65,7 +67,7 @@ class JournalFeed:
         with self._engine.begin() as connection:
             lines = connection.execute(
                 text("""
-                    SELECT statement_line, is_credit, data FROM connector.lines
+                    SELECT statement_line, is_credit, CAST(data AS text) FROM connector.lines
                     WHERE told_at IS NULL ORDER BY seq LIMIT :limit
                 """),
                 {"limit": limit},
@@ -73,9 +75,10 @@ class JournalFeed:
             if not lines:
                 return _closed(connection) or _settled(connection, min(limit, _PARTS_PER_MESSAGE))
         events = []
-        for name, is_credit, data in lines:
+        for name, is_credit, encoded in lines:
             if is_credit is not lines[0].is_credit:
                 continue
+            data = msgspec.json.decode(encoded)
             kind = "credited" if is_credit else "debited"
             events.append(BankEvent(f"{kind}-{name}", f"bank.{kind}", data["booked_at"], data))
         return events
