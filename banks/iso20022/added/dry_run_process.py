@@ -4,6 +4,7 @@ Runs a dry run in a child process, so that no upload can take the connector's me
 The child reads its job from standard input, and writes the answer to standard output.
 """
 
+import gc
 import pickle
 import resource
 import signal
@@ -58,6 +59,8 @@ def main() -> None:
     """Answer one job. The alarm ends this process even if the connector has died."""
     seconds, memory_mib = map(int, sys.argv[1:])
     signal.alarm(seconds)
+    # Otherwise the collector visits all imported objects again, also at the exit.
+    gc.freeze()
     resource.setrlimit(resource.RLIMIT_AS, (memory_mib << 20, memory_mib << 20))
     # Nothing that the reader would log has happened.
     structlog.configure(processors=[_drop_event])
