@@ -74,6 +74,7 @@ class MatchFile(Command):
         ids = [transfer.end_to_end_id for transfer in transfers]
         if any(action["details"]["payments"] != ids for action in context.approved_effect or ()):
             raise CommandFailed(f"the payments of {self.file} have changed since this was proposed")
+        require_unassigned(connection, {self.line}, {*ids})
         details = queue_assignment(context, self.bank, debit, self.file, ids)
         amount = money(debit.amount_minor, debit.currency)
         text = f"{amount} of {self.line} is assigned to {self.file}; payments that will settle: {len(ids)}"
@@ -132,17 +133,21 @@ def lock_debit(context: Context, bank: str, line: str) -> UnexplainedDebit:
     return debits[0]
 
 
-def queue_assignment(
-    context: Context, bank: str, debit: UnexplainedDebit, file: str, ids: Sequence[str]
-) -> dict[str, object]:
-    """Have the connector settle these payments with a locked debit; return the details of the action."""
-    line = debit.statement_line
-    for waiting in decision_store.find_waiting_assignments(context.connection):
-        if waiting["statement_line"] == line or {*waiting["end_to_end_ids"]} & {*ids}:
+def require_unassigned(connection: Connection, lines: set[str], ids: set[str]) -> None:
+    """Refuse locked debits, and payments, of which an assignment already waits for the connector."""
+    for waiting in decision_store.find_waiting_assignments(connection):
+        if waiting["statement_line"] in lines or not ids.isdisjoint(waiting["end_to_end_ids"]):
             raise CommandFailed(
                 f"{waiting['statement_line']} is already being assigned to {waiting['message_id']}:"
                 " wait until the connector has done that"
             )
+
+
+def queue_assignment(
+    context: Context, bank: str, debit: UnexplainedDebit, file: str, ids: Sequence[str]
+) -> dict[str, object]:
+    """Have the connector settle payments, after `require_unassigned`; return the details of the action."""
+    line = debit.statement_line
     decision_store.add(context.connection, file, ids, debit=line)
     details: dict[str, object] = {
         "file": file,

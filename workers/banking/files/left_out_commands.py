@@ -21,7 +21,7 @@ from banks.iso20022.payments.file_store import FilePayment, SentFile
 from banks.iso20022.payments.fitting_debits import UnexplainedDebit
 from banks.iso20022.payments.left_out import choose_by_amount, may_be_another_choice, pair_debits
 from workers.banking.files.commands import FileArgument, fail_payments
-from workers.banking.files.debit_commands import lock_debit, queue_assignment
+from workers.banking.files.debit_commands import lock_debit, queue_assignment, require_unassigned
 from workers.banking.files.debit_store import find_bank_of_debit, find_debits_of_account
 from workers.banking.files.safeguards import require_no_debit, require_statements
 from workers.payout.gate.reports import describe_transfers
@@ -104,13 +104,17 @@ class FailLeftOutPayments(Command):
             require_statements(connection, name, file, context.now),
         ]
         self._require_as_approved(context, division)
+        locked = []
         for debit, ids in division.paid.items():
             bank = find_bank_of_debit(connection, debit.statement_line)
             if bank is None:
                 raise CommandFailed(f"{debit.statement_line} has just been booked: look at {name} again")
-            queue_assignment(context, bank, lock_debit(context, bank, debit.statement_line), name, ids)
-        fail_payments(context, name, division.left_out_ids, evidence=self.evidence)
+            locked.append((bank, lock_debit(context, bank, debit.statement_line), ids))
         settled = sorted(payment for ids in division.paid.values() for payment in ids)
+        require_unassigned(connection, {*explained}, {*settled})
+        for bank, debit, ids in locked:
+            queue_assignment(context, bank, debit, name, ids)
+        fail_payments(context, name, division.left_out_ids, evidence=self.evidence)
         return Result(
             {"file": name, "cancelled": division.left_out_ids, "settled": settled},
             f"payments that fail: {len(division.left_out)}; payments that settle: {len(settled)}",
