@@ -19,7 +19,7 @@ lazy_command(app, "return", "workers.payment.statement_entries.commands:ReturnCr
 lazy_command(app, "undo", "workers.payment.statement_entries.commands:UndoMatch")
 lazy_command(app, "debit", "workers.payment.statement_entries.commands:ResolveDebit")
 lazy_command(app, "resolve", "workers.payout.refunds.commands:ResolveCreditReturn")
-lazy_function(app, "list", "holdfast.cli.commands.lists:list_suspense")
+lazy_function(app, "list", "holdfast.cli.commands.suspense_list:list_suspense")
 
 book_app = typer.Typer(help="Book bank charges, interest, funding, write-offs and differences.")
 lazy_command(book_app, "charge", "workers.payment.statement_entries.commands:BookCharge")
