@@ -619,6 +619,8 @@ def grant_statements(schema: str, *, new_writes: Collection[tuple[str, str, str]
     """
     names = {process: role_name(process, schema) for process in GRANTS}
     statements = [
+        # First, because a trigger needs its table's lock, which ANALYZE holds while it waits for a grant.
+        *guard_statements(names),
         f"REVOKE UPDATE, DELETE, TRUNCATE ON {', '.join(_INSERT_ONLY)} FROM CURRENT_USER, PUBLIC",
         # This also revokes column grants, so it visits every column: run it once for all roles.
         f"REVOKE ALL ON ALL TABLES IN SCHEMA public FROM {', '.join(names.values())}",
@@ -642,7 +644,6 @@ def grant_statements(schema: str, *, new_writes: Collection[tuple[str, str, str]
         f"GRANT EXECUTE ON FUNCTION {', '.join(_FUNCTIONS_OF_RELAY)} TO {names['relay']}",
         *(statement.format(**names) for statement in CONNECTOR),
         _until_proven(names["operator"]),
-        *guard_statements(names),
     ]
     return [translate(statement, schema) for statement in statements]
 

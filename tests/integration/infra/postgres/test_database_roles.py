@@ -4,6 +4,7 @@ import functools
 import re
 import secrets
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,7 @@ from infra.postgres.rights_check import find_missing_rights
 from infra.postgres.roles import GRANTS, NotTheOwner, RolesMissing, grant_roles, role_name
 from infra.postgres.tables import metadata
 from infra.settings import read_schema
+from tests.workflow_support.child_processes import wait_until
 from workers.query.monitoring.gauges import GAUGES, Gauge
 from workers.runtime.process import WrongDeployment, must_have_own_login
 
@@ -357,6 +359,23 @@ def test_hold_terms_are_immutable_even_for_a_superuser(granted_url: str) -> None
             pytest.raises(errors.RestrictViolation, match="terms of a hold"),
         ):
             connection.execute(f"UPDATE holds SET {term} = {term}".encode())
+
+
+def test_granting_does_not_deadlock_with_an_analyze(databases, migrated_template):
+    """Autovacuum analyzes tables right after a migration. The template lacks a trigger on `holds`."""
+    name = databases.create(template=migrated_template)
+    url = databases.url(name)
+    waiting = "SELECT 1 FROM pg_locks WHERE relation = 'holds'::regclass AND NOT granted"
+    with ThreadPoolExecutor() as pool, psycopg.connect(url) as analyzing:
+        # ANALYZE writes this only if it has changed.
+        analyzing.execute("UPDATE pg_class SET reltuples = 1 WHERE oid = 'holds'::regclass")
+        analyzing.commit()
+        analyzing.execute("LOCK holds IN SHARE UPDATE EXCLUSIVE MODE")
+        granted = pool.submit(_grant, url)
+        wait_until(lambda: analyzing.execute(waiting).fetchone(), what="the trigger waits for its table")
+        analyzing.execute("ANALYZE holds")
+    granted.result()
+    databases.drop(name)
 
 
 def test_staff_cannot_read_password_requests_even_before_logins_are_enforced(databases, migrated_template):
