@@ -11,7 +11,7 @@ from banks.iso20022.profile import Profile
 from banks.iso20022.statements.lines import in_batches
 from banks.iso20022.statements.surveys import Survey, read_statements, survey_entries
 
-# Together they limit the held entries to about 200 MB.
+# Together they limit the held entries: so many take about 150 MB from camt, and 270 MB from MT940.
 MAX_HELD_BYTES: Final = 64 << 20
 MAX_HELD_TRANSACTIONS: Final = 100_000
 
