@@ -240,7 +240,7 @@ test-staging: ## manual: two installations in one Prometheus, and the deploy gui
 
 ##@ Measure
 
-bench: ## measure the default order lifecycle beside an ORM baseline (about 15 minutes; BENCH="--help")
+bench: ## measure the default order lifecycle beside an ORM baseline (about 20 minutes; BENCH="--help")
 	@$(set_up) runtime
 	@$(bin)/python bench $(BENCH)
 

@@ -37,7 +37,8 @@ from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.pika_internals import server_properties
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
-_USUAL = ("headline", *_OF_ONE_INSTALLATION, "orm", "statement", HTTP_WEBHOOKS)
+_INTERFACES = (HTTP_WEBHOOKS, "connector", "tables", "commands")
+_USUAL = ("headline", *_OF_ONE_INSTALLATION, "orm", "statement", *_INTERFACES)
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
 # Too long even for the full run.
 _PARTS = tuple(dict.fromkeys([*_FULL, *EXPERIMENTS, "age"]))

@@ -21,7 +21,7 @@ from installed import StartUp
 from lifecycle import BATCH_SIZES, Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
 from over_http import OVER_HTTP, OneCaller, RoundTrips
-from paired import ratio_of
+from paired import Samples, ratio_of
 from payday import Payday
 from statement import Statement
 from storage import TABLES, Storage
@@ -274,19 +274,28 @@ def _page_row(one: PageTime) -> Sequence[str]:
 
 
 def _comparison_table(one: Comparison) -> str:
-    figures = [(step, name, values) for step, named in one.ours.items() for name, values in named.items()]
     if one.theirs is not None:
         rows = (
-            (f"{step}: {name}", *_compared(values, one.theirs[step][name])) for step, name, values in figures
+            (label, name, *_compared(one.ours[step][name], one.theirs[step][name]))
+            for label, step, name in _figures_by_step(one.ours)
         )
-        headings = ("what", "then", "now", "now ÷ then", "95 % interval")
+        headings = ("case", "what", "then", "now", "now ÷ then", "95 % interval")
         return _table(f"{one.title}, against commit `{one.commit}`", headings, rows)
     names, *others = {tuple(named) for named in one.ours.values()}
     if others:
-        rows = ((f"{step}: {name}", _median(values)) for step, name, values in figures)
-        return _table(one.title, ("what", "measured"), rows)
+        rows = (
+            (label, name, _median(one.ours[step][name])) for label, step, name in _figures_by_step(one.ours)
+        )
+        return _table(one.title, ("case", "what", "measured"), rows)
     rows = ((name, *(_median(named[name]) for named in one.ours.values())) for name in names)
     return _table(one.title, ("what", *one.ours), rows)
+
+
+def _figures_by_step(samples: Samples) -> Iterator[tuple[str, str, str]]:
+    """Yield each figure's label, step and name. Only a step's first row is labelled."""
+    for step, named in samples.items():
+        for position, name in enumerate(named):
+            yield "" if position else step, step, name
 
 
 def _compared(ours: Sequence[float], theirs: Sequence[float]) -> Sequence[str]:

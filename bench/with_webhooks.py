@@ -78,7 +78,7 @@ def measure_hooked_orders(shop: HookedShop, *, orders: int) -> Figures:
         "CPU of `webhooks` a webhook, ms": cpu_ms["webhooks"] / webhooks,
         "webhooks an order": webhooks / orders,
         "CPU an order, ms": sum(cpu_ms.values()) / orders,
-        **{f"of which {name}": used_ms / orders for name, used_ms in cpu_ms.items()},
+        **{f"of which {name}, ms": used_ms / orders for name, used_ms in cpu_ms.items()},
     }
 
 
