@@ -357,7 +357,7 @@ def print_verifier(*, json: JsonOption = False) -> None:
 
 
 @app.command("write")
-@example("deploy --image registry.example.com/holdfast:0.12.0")
+@example("deploy --image registry.example.com/holdfast:0.13.0")
 def write_deployment_files(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write to.")],
     *,

@@ -1,5 +1,5 @@
 # One image for every process and the `holdfast` command; pass the command when starting it.
-# Build it in the checkout: docker build -f holdfast/deploy/files/Dockerfile -t holdfast:0.12.0 .
+# Build it in the checkout: docker build -f holdfast/deploy/files/Dockerfile -t holdfast:0.13.0 .
 # For reproducible builds, pin your registry's digest: --build-arg BASE=python@sha256:…
 ARG BASE=python:3.15-slim-trixie
 
