@@ -22,6 +22,8 @@ from pydantic import (
     NonNegativeInt,
     PositiveInt,
     ValidationError,
+    ValidationInfo,
+    field_validator,
     model_validator,
 )
 
@@ -241,6 +243,7 @@ class Payments(_Part):
     cut_off: TimeOfDay = time(15)
     # Business days from the bank's receipt of a file of `service_level` to its execution: 2 for Bacs.
     lead_days: Annotated[NonNegativeInt, Field(le=10, strict=True)] = 0
+    # With `bank.by_hand` the default is false: see `Profile`.
     batch_booking: bool = True
     instant: bool = False
     # Any other level than SEPA applies to every payment.
@@ -409,6 +412,15 @@ class Profile(_Part):
         if len({*folders, self.folders.kept}) != len(folders) + 1:
             raise ValueError("folders: two of them have the same path")
         return self
+
+    @field_validator("payments")
+    @classmethod
+    def _ask_for_single_debits_by_hand(cls, payments: Payments, info: ValidationInfo) -> Payments:
+        """An operator can edit a file before its upload, and one debit for the file would hide that."""
+        bank = info.data.get("bank")
+        if bank and bank.by_hand and "batch_booking" not in payments.model_fields_set:
+            return payments.model_copy(update={"batch_booking": False})
+        return payments
 
     @model_validator(mode="after")
     def _check_by_hand(self) -> Self:

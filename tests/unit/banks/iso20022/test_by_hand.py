@@ -70,6 +70,16 @@ def test_by_hand_profile_with_a_contradicting_setting_is_refused(tmp_path, lines
     assert not read(tmp_path, text.replace("by_hand = true", "by_hand = false")).bank.by_hand
 
 
+@pytest.mark.parametrize(
+    ("by_hand", "setting", "is_one_debit"),
+    [("true", "", False), ("true", "batch_booking = true", True), ("false", "", True)],
+)
+def test_by_hand_each_payment_gets_its_own_debit_by_default(tmp_path, by_hand, setting, is_one_debit):
+    text = PROFILE_BY_HAND.replace("by_hand = true", f"by_hand = {by_hand}")
+    profile = read(tmp_path, text.replace("[folders]", f"{setting}\n[folders]"))
+    assert profile.payments.batch_booking is is_one_debit
+
+
 def test_by_hand_profile_warns_until_payments_per_file_are_limited(tmp_path):
     [warning] = read(tmp_path, PROFILE_BY_HAND).warnings()
     assert warning.startswith("payments.at_most")
