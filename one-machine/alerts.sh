@@ -24,6 +24,7 @@ set_up_alerts() {
     [ -e $monitoring_dir/alertmanager.yml ] ||
         write_file $monitoring_dir/alertmanager.yml 644 <<< '{route: {receiver: nobody}, receivers: [{name: nobody}]}'
     install_packages prometheus prometheus-alertmanager
+    restrict_alertmanager
     write_alertmanager_file
     enable_broker_metrics
     start_monitor prometheus-alertmanager $alertmanager_address
@@ -39,6 +40,33 @@ reload_alerts() {
     has_alerts || return 0
     write_prometheus_files
     load_rules
+}
+
+# Alertmanager asks for no password. Whoever connects can silence alerts, and on Debian 12 read the webhook's URL.
+restrict_alertmanager() {
+    local rules=$monitoring_dir/alertmanager.nft
+    install_packages nftables
+    write_file $rules 644 <<END
+# Written by holdfast-machine. Only root and Prometheus may connect to Alertmanager.
+table inet holdfast_alertmanager
+delete table inet holdfast_alertmanager
+table inet holdfast_alertmanager {
+    chain output {
+        type filter hook output priority filter
+        ip daddr ${alertmanager_address%:*} tcp dport ${alertmanager_address#*:} meta skuid != { root, prometheus } reject with tcp reset
+    }
+}
+END
+    nft --file $rules || fail "the kernel refuses the firewall rule in $rules. It needs nftables, as Debian's own kernel has."
+    write_file /etc/systemd/system/prometheus-alertmanager.service.d/holdfast-firewall.conf 644 <<END
+# Written by holdfast-machine.
+[Unit]
+After=nftables.service
+
+[Service]
+ExecStartPre=+/usr/sbin/nft --file $rules
+END
+    systemctl daemon-reload
 }
 
 # Fails unless each receiver of machine.conf accepts it.

@@ -80,8 +80,9 @@ upgrade_to() {
     show "Installing the new backup script, and backing up"
     install_backup_script
     if has_alerts; then
-        show "Reloading the alert rules, and updating the monthly rehearsal"
+        show "Updating the alerts and the monthly rehearsal"
         reload_alerts
+        restrict_alertmanager
         set_up_monthly_rehearsal
     fi
     show "Backing up the changed files"

@@ -53,7 +53,7 @@ if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
             postgresql rabbitmq-server prometheus gpg gpg-agent curl iproute2 procps pgbackrest caddy age rsync git \
-            sudo nfs-common prometheus-alertmanager locales openssh-server $container_packages
+            sudo nfs-common prometheus-alertmanager nftables locales openssh-server $container_packages
         apt-get clean
         # The script installs this one as its last step.
         apt-get install -y -qq --no-install-recommends --download-only unattended-upgrades

@@ -14,6 +14,7 @@ from tests.manual.alert_receivers import HTTP_PORT, SMTP_PORT
 from tests.manual.root_shell import (
     SCRIPT,
     RootShell,
+    check_alertmanager_is_restricted,
     empty_machine,
     go_live,
     make_repository,
@@ -148,6 +149,10 @@ def test_install_sends_a_test_alert_and_opens_no_port(machine):
     assert ports.isdisjoint({"9094", "9100"})
 
 
+def test_operators_reach_prometheus_but_not_alertmanager(machine):
+    check_alertmanager_is_restricted(machine)
+
+
 def test_on_a_healthy_machine_only_the_heartbeat_fires(machine):
     # This also has the alerts that are still waiting for their delay.
     only_heartbeat = 'count(ALERTS) == 1 and on () ALERTS{alertname="HoldfastHeartbeat"}'
@@ -223,6 +228,7 @@ def test_a_power_cut_leaves_no_scratch_cluster_and_alerts_come_back(installation
     start_rehearsal(installation)
     machine.pull_the_plug()
     machine.boot()
+    check_alertmanager_is_restricted(machine)
     wait_until_dropped(machine)
     machine.wait_for(f"{_LIST_ALERTS} | grep HoldfastRehearsalFailed")
     machine.wait_for(f"{_LIST_ALERTS} | grep HoldfastHeartbeat")

@@ -16,6 +16,7 @@ from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     COMMIT_OF_0_12,
     SCRIPT,
+    check_alertmanager_is_restricted,
     empty_machine,
     find_backup_key,
     go_live,
@@ -118,6 +119,7 @@ def test_upgrade_from_0_12_encrypts_the_storage_and_shuts_out_older_snapshots(tm
         old.type("git -C /opt/holdfast/source checkout --quiet main")
         assert "has passed" in old.type(f"{SCRIPT} rehearse", given=f"{key}\n")
         old.type(f"{SCRIPT} upgrade")
+        check_alertmanager_is_restricted(machine)
         assert find_readable_accounts(storage) == []
         assert "has passed" in old.type(f"{SCRIPT} rehearse", given=f"{key}\n")
         check_decrypting_by_hand(old)

@@ -351,6 +351,14 @@ def check_protocol_and_updates(shell):
     machine.run("systemctl is-active apt-daily-upgrade.timer; command -v unattended-upgrade")
 
 
+def check_alertmanager_is_restricted(machine):
+    """An operator can look at Prometheus, but can neither silence alerts nor read the receivers' URLs."""
+    read_receivers = "curl -fsS http://127.0.0.1:9093/api/v2/status"
+    machine.wait_for(f"{read_receivers} && runuser -u ada -- curl -fsS http://127.0.0.1:9090/-/ready")
+    refused = machine.attempt(f"runuser -u ada -- {read_receivers}")
+    assert b"Failed to connect" in refused.stderr, refused
+
+
 def go_live_as_0_10(shell):
     """The same with the page and the programs of 0.10.1, whose clone is on the branch `previous`."""
     page = _git(CHECKOUT, "show", f"{_COMMIT_OF_0_10}:docs/operate/one-machine.md")
