@@ -178,7 +178,10 @@ def _find_booking(commands, phrase):
 
 def _git(folder, *arguments):
     identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
-    return subprocess.check_output(["git", *identity, *arguments], cwd=folder, text=True).strip()
+    # A collection in the background would delete objects while a machine clones them.
+    return subprocess.check_output(
+        ["git", *identity, "-c", "gc.auto=0", *arguments], cwd=folder, text=True
+    ).strip()
 
 
 def _commit_with_short_days(folder):
