@@ -40,7 +40,7 @@ from holdfast.sandbox.logins import OPERATOR, SECOND_OPERATOR, BrokerLogins, Dat
 from holdfast.sandbox.operators import (
     are_authenticated,
     has_key,
-    is_too_old,
+    needs_finalizing,
     prepare_for_operators,
     register_operators,
 )
@@ -465,7 +465,7 @@ class Installation:
         if self._services.postgres is not None:
             self._services.postgres.ensure_database(DATABASE)
         owner_url = self.owner_environment()[DATABASE_VARIABLE]
-        if is_too_old(owner_url, self.schema):
+        if needs_finalizing(owner_url, self.schema):
             self._finalize_old_database(owner_url)
         self.run_command("migrate", as_owner=True)
         self._admit_database_logins()
@@ -476,7 +476,7 @@ class Installation:
         self._register_operators(owner_url)
 
     def _finalize_old_database(self, owner_url: str) -> None:
-        """Upgrade from before the previous release. Finalizing needs operators, which release 0.1 has not."""
+        """Stop an older release, and lock it out. Finalizing needs operators, which release 0.1 has not."""
         self._stop_supervisor()
         prepare_for_operators(owner_url, self.schema)
         self._admit_database_logins()

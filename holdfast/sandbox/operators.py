@@ -15,7 +15,7 @@ from accounting.operators.store import (
     record_set_up,
 )
 from infra.postgres.deployment import are_logins_enforced
-from infra.postgres.revisions import too_old_problem
+from infra.postgres.revisions import admits_code_before, head_revision
 from infra.postgres.roles import NotGranted, grant_roles
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
 from infra.settings import PUBLIC_SCHEMA, read_schema
@@ -32,14 +32,14 @@ def are_authenticated(database_url: str, schema: str) -> bool:
         return are_logins_enforced(connection)
 
 
-def is_too_old(database_url: str, schema: str) -> bool:
-    """Whether this database must be finalized before any process or command can use it."""
+def needs_finalizing(database_url: str, schema: str) -> bool:
+    """Whether this database still admits older code, and so keeps this release's features off."""
     with _transaction(database_url, schema) as connection:
-        return too_old_problem(connection) is not None
+        return admits_code_before(connection, head_revision())
 
 
 def prepare_for_operators(owner_url: str, schema: str) -> None:
-    """Give a database that is too old the operators' tables and group role; no process may be running."""
+    """Give an older database the operators' tables and group role; no process may be running."""
     from infra.postgres.migrate import migrate  # noqa: PLC0415 - slow to import, and rarely needed
 
     migrate(owner_url, schema=schema)

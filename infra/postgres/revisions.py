@@ -184,16 +184,18 @@ def schema_problem(connection: Connection) -> str | None:
     return exclusion_problem(connection)
 
 
+def admits_code_before(connection: Connection, revision: str) -> bool:
+    """Whether code from before a revision may use the database, which may have any schema, or none."""
+    if connection.scalar(text("SELECT to_regclass('deployment') IS NULL")):
+        return False
+    # The first schemas have no such column. A database without the row is new.
+    query = text("SELECT coalesce(to_jsonb(d) ->> 'oldest_code', '') < :revision FROM deployment AS d")
+    return bool(connection.scalar(query, {"revision": revision}))
+
+
 def too_old_problem(connection: Connection) -> str | None:
     """Return an error message if the database still admits code from before the previous release."""
-    if connection.scalar(text("SELECT to_regclass('deployment') IS NULL")):
-        return None
-    # The first schemas have no such column. A database without the row is new.
-    is_too_old = connection.scalar(
-        text("SELECT coalesce(to_jsonb(d) ->> 'oldest_code', '') < :previous FROM deployment AS d"),
-        {"previous": PREVIOUS_REVISION},
-    )
-    if not is_too_old:
+    if not admits_code_before(connection, PREVIOUS_REVISION):
         return None
     return (
         f"this database was never finalized by release {PREVIOUS_RELEASE} or a later one: let the work queues"

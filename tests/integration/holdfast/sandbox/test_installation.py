@@ -21,7 +21,7 @@ from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation
 from holdfast.sandbox.process_states import process_states
 from infra.postgres.migrate import migrate
-from infra.postgres.revisions import head_revision
+from infra.postgres.revisions import PREVIOUS_REVISION, head_revision
 from tests.integration.command_support.broker_access import channel
 from tests.workflow_support.system import CHECKOUT, START_SECONDS
 
@@ -121,12 +121,15 @@ def test_different_day_length_is_refused_before_any_queue_is_declared(
         open_channel.exchange_declare("holdfast.delay.210000000", passive=True)
 
 
-def test_up_finalizes_a_database_of_the_first_release(running, tmp_path, databases, make_vhost):
+@pytest.mark.parametrize("revision", ["0013", PREVIOUS_REVISION])
+def test_up_finalizes_the_database_of_an_older_release(revision, running, tmp_path, databases, make_vhost):
     name = databases.create()
     url = databases.url(name)
-    migrate(url, to="0013")
+    migrate(url, to=revision)
     with psycopg.connect(url) as connection:
         connection.execute("INSERT INTO deployment (deployment_id, protection_day_seconds) VALUES (1, 2)")
+        if revision == PREVIOUS_REVISION:
+            connection.execute("UPDATE deployment SET oldest_code = %s", [revision])
     servers = {"HOLDFAST_DATABASE_URL": url, "HOLDFAST_BROKER_URL": make_vhost()}
     old = Installation(tmp_path, caller=running.caller | servers)
     try:
