@@ -211,19 +211,19 @@ def refunds(market):
     early = shop.unpaid(cleo=1_500)
     shop.refund(never, cleo=1_000)
     shop.refund(early, cleo=1_500)
+    by_hand = shop.refund(shop.paid(bert=900), bert=900)
+    market.send_back()
+    shop.run("refund settle", refund=by_hand)
+    debit = shop.entry(-900, kind="other")
+    market.run("book charge", bank="sim", line=debit)
     yield JANUARY
     shop.run("refund retry", refund=refund_id)
     shop.refund(partly, bert=3_000)
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "d-1", {"bert": 1_250}))
     shop.harness.send_buyer_requests(order_cancelled(shop.id, never))
     shop.pay(early)
-    by_hand = shop.refund(shop.paid(bert=900), bert=900)
-    market.send_back()
-    shop.run("refund settle", refund=by_hand)
-    debit = shop.entry(-900, kind="other")
-    market.run("book charge", bank="sim", line=debit)
-    yield FEBRUARY
     shop.run("suspense match-refund", bank="sim", line=debit, refund=by_hand)
+    yield FEBRUARY
     shop.refund(partly, bert=500)
 
 

@@ -4,7 +4,7 @@ Record a release's SQL statements, rows and reports before the next release chan
     DATABASE_URL=postgresql://… .local/venv/bin/python tests/integration/changing/record_release.py FOLDER
 
 in a checkout of the release, on an empty database and without HOLDFAST_DATABASE_SCHEMA. It migrates that
-database itself. Commit the folder, and delete the transcript of the release before it.
+database itself. Commit the folder.
 
 `test_old_code_on_the_new_schema.py` replays the transcript on the next release's schema. In every later
 release, `test_old_databases.py` opens the rows, and `test_filed_reports.py` requires the same reports. Those

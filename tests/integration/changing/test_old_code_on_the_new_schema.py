@@ -6,12 +6,13 @@ by `record_release.py`. Replayed on the current schema, it must have the same ef
 """
 
 import re
+from importlib.metadata import version
 
 import pytest
 from sqlalchemy import text
 
 from infra.postgres.migrate import migrate
-from infra.postgres.revisions import PREVIOUS_RELEASE, PREVIOUS_REVISION
+from infra.postgres.revisions import PREVIOUS_REVISION
 from tests.integration.changing.audited import assert_ledger_is_consistent
 from tests.integration.changing.record_release import run_workload
 from tests.integration.changing.releases import PREVIOUS, RELEASES, TRANSCRIPT, messages_of
@@ -54,9 +55,11 @@ def replay_transcript(transcript, engine):
     return different
 
 
-def test_only_the_previous_release_has_a_transcript():
-    assert [release for release in RELEASES if (release / TRANSCRIPT).exists()] == [PREVIOUS]
-    assert PREVIOUS.name == f"release_{PREVIOUS_RELEASE.replace('.', '_')}"
+def test_transcripts_begin_with_the_previous_release():
+    previous, *later = [release for release in RELEASES if (release / TRANSCRIPT).exists()]
+    assert previous == PREVIOUS
+    # Once this release is recorded, the next one must make it the previous release.
+    assert [release.name for release in later] in ([], [f"release_{version('holdfast').replace('.', '_')}"])
     assert messages_of(PREVIOUS)["revision"] == PREVIOUS_REVISION
 
 

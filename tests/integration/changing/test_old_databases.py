@@ -102,7 +102,7 @@ def test_finalized_database_passes_the_audit_and_continues_its_waiting_commands(
     assert_ledger_is_consistent(engine)
 
 
-@for_releases(RELEASES[0], RELEASES[-2])
+@for_releases(RELEASES[0], RELEASES[RELEASES.index(PREVIOUS) - 1])
 def test_older_database_is_refused_unchanged_until_it_is_finalized(release, owner, engine):
     assert_is_refused(owner, engine)
     with engine.connect() as connection:
