@@ -95,7 +95,8 @@ async def _pay_seller(seller):
     balance = await seller.balance()
     if balance["owed"]:
         await _settle_debt(seller, balance["owed"])
-    elif balance["available"] and seller.has_left:
+    # A story that broke a promise may have ended before its seller enrolled.
+    elif balance["available"] and (seller.has_left or seller.destination is None):
         await _pay_absent_seller(seller)
     elif withdrawal := await seller.withdraw(minimum=1):
         await seller.outcome(withdrawal)
