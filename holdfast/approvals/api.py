@@ -224,6 +224,8 @@ class Operator:
         seconds = WAIT_SECONDS if seconds is None else seconds
         started_at = time.monotonic()
         while True:
+            # Taken before the read: `find_command` may import for seconds, while the request is executed.
+            read_at = time.monotonic()
             with self._connect() as connection:
                 found = store.find_proposal(connection, number)
                 if found is not None and found.repeats is not None:
@@ -232,7 +234,7 @@ class Operator:
                 return found
             kind = None if found is None else find_command(found.command)
             patience_seconds = min(seconds + (kind.extra_seconds if kind else 0), at_most_seconds)
-            if time.monotonic() > started_at + patience_seconds:
+            if read_at > started_at + patience_seconds:
                 raise CommandFailed(
                     f"not processed after {patience_seconds:.0f} s: is the `approvals` process running?"
                     f" The request stays queued: check it with `holdfast proposal show {number}`, or"
