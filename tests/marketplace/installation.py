@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, redirect_stdout
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from holdfast.approvals import api as approvals
 from holdfast.cli.app import run_command
 from holdfast.cli.output import silence_logs
 from holdfast.sandbox.installation import LOCAL, Installation
@@ -19,7 +20,7 @@ from holdfast.sandbox.ports import choose_ports, remembered_ports
 from holdfast.sandbox.private_bank import BANK_ID
 from holdfast.sandbox.process_states import process_states
 from holdfast.sandbox.services import services_in
-from tests.marketplace.clock import DAY_SECONDS
+from tests.marketplace.clock import DAY_SECONDS, timeout_seconds
 from tests.workflow_support import monitoring, outsider, shortcuts
 from tests.workflow_support.iso_files import OURS
 from tests.workflow_support.stretched_days import SCHEMA, stretched_days
@@ -65,7 +66,7 @@ _SETTINGS = {
     "HOLDFAST_SWEEP_SECONDS": 2,
     # A minute here is weeks of trading.
     "HOLDFAST_QUESTIONS_PER_MINUTE": 60_000,
-    # Sellers enter thousands of passcommand_line here.
+    # Sellers enter thousands of passwords here.
     "HOLDFAST_ARGON2_MEMORY_KIB": 64,
     # The logs of a failed run are searched by field.
     "HOLDFAST_LOG_FORMAT": "json",
@@ -96,7 +97,7 @@ class Holdfast:
         settings = {name: str(value) for name, value in (_SETTINGS | scale | (settings or {})).items()}
         self._installation = Installation(folder, caller=inherited | settings)
         self._terminals = ProcessPoolExecutor(
-            _TERMINALS, multiprocessing.get_context("forkserver"), shortcuts.cache_setup_work
+            _TERMINALS, multiprocessing.get_context("forkserver"), _open_terminal
         )
 
     def start(self):
@@ -167,6 +168,12 @@ class Holdfast:
         server = services_in(self.folder).postgres
         server.start()
         server.wait_until_ready(timeout_s=240)
+
+
+def _open_terminal():
+    shortcuts.cache_setup_work()
+    # The stories would take "the request stays queued" for a refusal.
+    approvals.WAIT_SECONDS = timeout_seconds
 
 
 def _run(environment, command_line):
