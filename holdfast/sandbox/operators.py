@@ -5,6 +5,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from sqlalchemy import Connection, create_engine, text
+from sqlalchemy.exc import OperationalError
 
 from accounting.operators.store import (
     count_operators,
@@ -34,8 +35,12 @@ def are_authenticated(database_url: str, schema: str) -> bool:
 
 def needs_finalizing(database_url: str, schema: str) -> bool:
     """Whether this database still admits older code, and so keeps this release's features off."""
-    with _transaction(database_url, schema) as connection:
-        return admits_code_before(connection, head_revision())
+    try:
+        with _transaction(database_url, schema) as connection:
+            return admits_code_before(connection, head_revision())
+    except OperationalError:
+        # `holdfast migrate` comes next, and explains why the database cannot be reached.
+        return False
 
 
 def prepare_for_operators(owner_url: str, schema: str) -> None:
