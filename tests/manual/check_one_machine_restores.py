@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from tests.manual.check_one_machine import END_THE_LOSS, RESTORE, RESUME_ALONE, copy_storage
+from tests.manual.check_one_machine import END_THE_LOSS, RESTORE, copy_storage
 from tests.manual.machine import CHECKOUT
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import SCRIPT, empty_machine, go_live, make_repository, read_commands
@@ -161,7 +161,7 @@ def take_back_the_wrong_no(world, shell):
     shell.type_up_to("recover declare")
     assert shell.fill_in(shell.left[0]) in printed
     assert "payments_in_doubt" in shell.type_through("recover report", exit_code=1)
-    assert "doubt" in shell.type(RESUME_ALONE, exit_code=1)
+    assert "doubt" in shell.type(END_THE_LOSS, exit_code=1)
     shell.machine.run("cat > /home/ada/received.csv", world.list_received_files().encode())
     shell.type_the_rest()
     shell.open_page(rest_of_the_restore)
