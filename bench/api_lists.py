@@ -5,9 +5,9 @@ import time
 from datetime import UTC, datetime, timedelta
 
 from console_pages import REPEATS, PageTime, seeded_database
-from sqlalchemy import create_engine
 
 from holdfast.gateway.reads import READS
+from infra.postgres.engine import create_database_engine
 from ledger.ids import ShopId
 from workers.query.listing.paging import plan_for_pages
 from workers.query.service.snapshots import Snapshots
@@ -31,9 +31,9 @@ def _pages() -> dict[str, tuple[str, dict[str, str]]]:
 
 def measure_lists(*, orders: int) -> list[PageTime]:
     """Seed a new database, and read each page several times as the `api` process does."""
-    with seeded_database(orders) as (services, _):
-        url = services.postgres.url("postgres").replace("postgresql:", "postgresql+psycopg:", 1)
-        engine = create_engine(url)
+    with seeded_database(orders) as (services, settings):
+        of_owner = settings.model_copy(update={"database_url": services.postgres.url("postgres")})
+        engine = create_database_engine(of_owner, application_name="holdfast-bench")
         try:
             snapshots = Snapshots(engine, engine, max_age_seconds=1)
             return [_time(snapshots, page, *request) for page, request in _pages().items()]
