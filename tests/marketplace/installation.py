@@ -12,7 +12,6 @@ from contextlib import ExitStack, contextmanager, redirect_stdout
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from holdfast.approvals import api as approvals
 from holdfast.cli.app import run_command
 from holdfast.cli.output import silence_logs
 from holdfast.sandbox.installation import LOCAL, Installation
@@ -20,7 +19,7 @@ from holdfast.sandbox.ports import choose_ports, remembered_ports
 from holdfast.sandbox.private_bank import BANK_ID
 from holdfast.sandbox.process_states import process_states
 from holdfast.sandbox.services import services_in
-from tests.marketplace.clock import DAY_SECONDS, timeout_seconds
+from tests.marketplace.clock import DAY_SECONDS
 from tests.workflow_support import monitoring, outsider, shortcuts
 from tests.workflow_support.iso_files import OURS
 from tests.workflow_support.stretched_days import SCHEMA, stretched_days
@@ -97,7 +96,7 @@ class Holdfast:
         settings = {name: str(value) for name, value in (_SETTINGS | scale | (settings or {})).items()}
         self._installation = Installation(folder, caller=inherited | settings)
         self._terminals = ProcessPoolExecutor(
-            _TERMINALS, multiprocessing.get_context("forkserver"), _open_terminal
+            _TERMINALS, multiprocessing.get_context("forkserver"), shortcuts.cache_setup_work
         )
 
     def start(self):
@@ -168,12 +167,6 @@ class Holdfast:
         server = services_in(self.folder).postgres
         server.start()
         server.wait_until_ready(timeout_s=240)
-
-
-def _open_terminal():
-    shortcuts.cache_setup_work()
-    # The stories would take "the request stays queued" for a refusal.
-    approvals.WAIT_SECONDS = timeout_seconds
 
 
 def _run(environment, command_line):
