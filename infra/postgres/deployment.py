@@ -20,6 +20,7 @@ class Gate(Enum):
     """
 
     RELEASE_0_13 = "0155"
+    RELEASE_0_14 = "0167"
 
     @property
     def sql(self) -> str:
