@@ -50,7 +50,6 @@ from holdfast.environment import refuse_old_database
 from holdfast.failures import database_failures
 from holdfast.launcher.catalogue import PROCESSES, Process
 from holdfast.schema import check_newer_schema, migration_failures, refuse_citus, upgrade_database
-from holdfast.upgrade_warnings import find_upgrade_warnings
 from infra import production
 from infra.database_hosts import conninfo_of
 from infra.files import read_text, write_whole
@@ -264,11 +263,7 @@ class Installation:
     def find_warnings(self) -> list[str]:
         """Return what an upgrade leaves unprotected, and what is wrong with the servers' own settings."""
         settings = self._settings[SET_UP]
-        warnings = []
-        if not self._newer_revision:
-            with self._as_owner() as connection:
-                warnings += find_upgrade_warnings(connection)
-            warnings += self._api.find_sender_warnings()
+        warnings = [] if self._newer_revision else self._api.find_sender_warnings()
         with self._blaming(SET_UP), broker_failures(settings):
             findings = message_size_findings(str(settings.broker_url))
         if findings is None:

@@ -19,7 +19,6 @@ class Gate(Enum):
     opens.
     """
 
-    RELEASE_0_13 = "0155"
     RELEASE_0_14 = "0167"
 
     @property

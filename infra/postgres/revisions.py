@@ -23,8 +23,8 @@ from infra.settings import PUBLIC_SCHEMA
 MIGRATIONS = Path(__file__).parent / "migrations"
 
 # The only release whose processes may run beside this code, and its schema revision.
-PREVIOUS_RELEASE: Final = "0.12.0"
-PREVIOUS_REVISION: Final = "0154"
+PREVIOUS_RELEASE: Final = "0.13.0"
+PREVIOUS_REVISION: Final = "0166"
 
 
 class Script(NamedTuple):

@@ -18,7 +18,7 @@ from sqlalchemy import Connection
 from banks.iso20022.profile import Folders
 from banks.iso20022.statements import reading_store
 from banks.iso20022.transport.kept_files import write_durably
-from infra.postgres.deployment import Gate, find_disputes_direct_since
+from infra.postgres.deployment import find_disputes_direct_since
 
 # In `kept`: the names of the files in `done`, one per line, in the order of reading.
 READING_ORDER: Final = ".reading-order"
@@ -62,14 +62,11 @@ class EarlierFiles:
         """
         read_so_far = partial(self._read_so_far, path, name)
         self._load("0.5", partial(self._read_before_0_6, connection, path, name))
-        for release in ("0.6", "0.7", "0.11"):
+        for release in ("0.6", "0.7", "0.11", "0.12"):
             self._load(release, read_so_far)
-        # The rules of 0.12 apply to every file until the upgrade from it is final.
-        if self._note("0.12").exists() or Gate.RELEASE_0_13.is_open(connection):
-            self._load("0.12", read_so_far)
         size = path.stat().st_size
         for position, release in enumerate(_RELEASES):
-            if release not in self._sizes or self._sizes[release].get(name) == size:
+            if self._sizes[release].get(name) == size:
                 return set(_RELEASES[position:])
         return set()
 

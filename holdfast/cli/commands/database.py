@@ -11,7 +11,6 @@ from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
 from holdfast.schema import check_schema_choice, grant_privileges, upgrade_database
-from holdfast.upgrade_warnings import find_upgrade_warnings
 from infra.postgres.revisions import head_revision
 from infra.postgres.roles import (
     NewerSchema,
@@ -72,10 +71,6 @@ def migrate_database(
             f"the schema and its privileges are unchanged: revision {done.revision} is newer than this"
             f" release's {head_revision()}, and still admits it"
         )
-    else:
-        with Environment(Resource.DATABASE, settings).reading() as connection:
-            for line in find_upgrade_warnings(connection):
-                _warn(line)
     if json:
         print_json(
             {

@@ -187,7 +187,7 @@ def list_undelivered(
         if shop is not None:
             require_shop(connection, shop)
         lift_time_outs(connection)
-        holds, _ = find_undelivered_holds(connection, shop, limit=limit, offset=offset)
+        holds = find_undelivered_holds(connection, shop, limit=limit, offset=offset)
     if json:
         print_json([asdict(hold) for hold in holds])
         return

@@ -119,5 +119,5 @@ def test_previous_releases_database_runs_unfinalized_unless_it_admits_older_code
     succeed(owner, "shop", "list")
 
     with psycopg.connect(owner.url) as connection:
-        connection.execute("UPDATE deployment SET oldest_code = '0148'")
+        connection.execute("UPDATE deployment SET oldest_code = '0154'")
     assert_is_refused(owner, engine)

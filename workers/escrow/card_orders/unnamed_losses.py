@@ -9,7 +9,6 @@ from collections.abc import Collection, Iterable, Mapping
 from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from ledger.cards.totals import find_unnamed_loss
 from workers.escrow.card_orders import store, unnamed_loss_store
 from workers.escrow.card_orders.store import Loss
@@ -28,8 +27,7 @@ def update_unnamed_losses(work: UnitOfWork, orders: Collection[CardOrder]) -> No
     """List or unlist locked card orders, after their lines, their losses or their freezes have changed."""
     connection = work.connection
     carts = unnamed_loss_store.find_carts(connection, [order.payment_id for order in orders])
-    # An older worker would not unlist an order whose sellers it has named.
-    if not (carts and Gate.RELEASE_0_13.is_open(connection)):
+    if not carts:
         return
     listed = [
         _find_listed_loss(connection, order, is_released=carts[order.payment_id])

@@ -3,8 +3,7 @@
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from datetime import timedelta
-from typing import Annotated, Final
+from typing import Annotated
 from uuid import UUID
 
 from pydantic import ValidationError
@@ -21,7 +20,6 @@ from accounting.amounts import AMOUNT_HELP, Amount, money
 from accounting.errors import BadUsage, CommandFailed, NotYet
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from ledger.ids import OrderId, SellerId, ShopId, key_id, order_closed_id
 from ledger.states import HoldState
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
@@ -59,8 +57,6 @@ from workers.payment.settlements.store import find_orders
 from workers.payout.refunds.commands import RefundCommand
 from workers.payout.refunds.store import mark_imported
 from workers.shops.store import find_state
-
-_OLDER_WORKERS: Final = "cannot protect such a decision from a restore"
 
 FeesOption = Annotated[
     fields.Fees | None,
@@ -289,9 +285,6 @@ class ResolveDispute(_RefundingDecision):
                 " provider's report deducts. End it without a refund, or name its sellers with"
                 " `holdfast loss assign`"
             )
-        overdue_at = opened.opened_at + timedelta(seconds=context.settings.dispute_alarm_seconds)
-        if work.certain_now <= overdue_at and not self._is_closing(work.connection):
-            context.require_finalized(Gate.RELEASE_0_13, _OLDER_WORKERS)
         parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
         decision = OperatorDecision(
             shop_id=shop,
@@ -361,13 +354,11 @@ class RequestRefund(_RefundingDecision):
         parts, currency = self._read_parts(connection, self.order, self.parts)
         if not parts:
             raise BadUsage("--part: give an amount above 0 for at least one seller")
-        if not self._is_closing(connection):
-            context.require_finalized(Gate.RELEASE_0_13, _OLDER_WORKERS)
-            if not refund.startswith(OPERATORS_PREFIX):
-                raise CommandFailed(
-                    f"the shop could use the id {refund} too: begin it with {OPERATORS_PREFIX}, as in"
-                    f" {next_refund_id(self.order, ())}"
-                )
+        if not (self._is_closing(connection) or refund.startswith(OPERATORS_PREFIX)):
+            raise CommandFailed(
+                f"the shop could use the id {refund} too: begin it with {OPERATORS_PREFIX}, as in"
+                f" {next_refund_id(self.order, ())}"
+            )
         decision = OperatorDecision(
             shop_id=shop,
             order_id=self.order,

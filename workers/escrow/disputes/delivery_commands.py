@@ -15,7 +15,6 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
-from infra.postgres.deployment import Gate
 from ledger.ids import OrderId, key_id
 from ledger.states import HoldState
 from workers.escrow.disputes import store
@@ -77,7 +76,6 @@ class RecordDeliveries(Command):
     def execute(self, context: Context) -> Result:
         work = context.work
         context.require_shop(self.shop)
-        context.require_finalized(Gate.RELEASE_0_13, "expect each delivery to come from its shop")
         self._lock_orders(work.connection)
         shares_of: dict[OrderId, list[UndeliveredShare]] = {}
         for share in self._find_shares(work.connection):

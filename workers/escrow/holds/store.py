@@ -20,7 +20,6 @@ from accounting.facts import (
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
-from infra.postgres.deployment import Gate
 from infra.postgres.lookups import filter_sql, has_key_sql, lookup_sql
 from infra.postgres.tables import holds
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
@@ -117,10 +116,9 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
                    nullif(refund_days, 0) AS refund_days,
                    charged_back_at IS NOT NULL OR missing_minor <> shared_minor AS has_chargeback,
                    nullif(p.provider IS NULL AND CASE period_starts
-                       WHEN 'delivery' THEN funding = 'confirmed' AND {Gate.RELEASE_0_13.sql}
+                       WHEN 'delivery' THEN funding = 'confirmed'
                        ELSE period_starts = 'funding' END, false) AS starts_at_funding,
-                   CASE WHEN period_starts = 'delivery' AND {Gate.RELEASE_0_13.sql}
-                        THEN NOT release_undelivered END AS requires_delivery,
+                   CASE period_starts WHEN 'delivery' THEN NOT release_undelivered END AS requires_delivery,
                    {awaits_notice_sql("p")} AS has_notices
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.

@@ -16,7 +16,6 @@ from msgspec import structs
 from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.postgres.deployment import Gate
 from ledger.cards.cases import Case
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
@@ -120,8 +119,6 @@ def _find_freezing(
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
     replaced = {id_: loss.standing_shares for id_, loss in losses.items() if loss.is_assigned_or_withdrawn}
     exempt_ids = find_exempt_cases(losses, freezes)
-    # An older worker would end a freeze that has its line.
-    asks_for_sellers = Gate.RELEASE_0_13.is_open(connection)
     freezing = _Freezing()
     for counted in (notices, [notice for notice in notices if notice.is_applied]):
         cases = [
@@ -130,7 +127,7 @@ def _find_freezing(
         ]
         totals = card.with_cases(cases)
         unsettled = find_freezing(totals, outlook, refunded)
-        unnamed = find_unnamed(totals, outlook, refunded) if asks_for_sellers else []
+        unnamed = find_unnamed(totals, outlook, refunded)
         unnamed = [case for case in unnamed if case.case_id not in exempt_ids]
         freezing.unsettled_ids.update(case.case_id for case in unsettled)
         if counted is notices:

@@ -15,7 +15,6 @@ from uuid import UUID
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
-from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
 from ledger.cards.cases import CaseKind, CaseOutcome
 from ledger.ids import SellerId, key_id
@@ -187,9 +186,7 @@ class _OrderCases:
         ]
         for case in changed:
             known = self.losses.get(case.case_id)
-            asks = (
-                known.asks_for_sellers if known and known.case else Gate.RELEASE_0_13.is_open(work.connection)
-            )
+            asks = known.asks_for_sellers if known and known.case else True
             loss_store.write_case(work.connection, order.shop_id, order.order_id, case, asks_for_sellers=asks)
         if changed:
             loss_store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)

@@ -15,7 +15,6 @@ from accounting.reconciliation.manual_refund_store import (
     find_refund_fits,
     find_unmatched_attempts,
 )
-from infra.postgres.deployment import Gate
 from ledger.accounts import HOUSE, NO_SELLER
 from ledger.ids import refund_attempt_id
 from ledger.postings import Posting, PostingKind
@@ -133,10 +132,7 @@ def _book(context: Context, debit: OutgoingDebit, end_to_end_id: str) -> None:
     """Book the debit like one that came with the attempt's id, whose cash named no account."""
     work = context.work
     if debit.booked_as is not None:
-        kind = PostingKind.OWN_MONEY_IN
-        if debit.booked_as != BookedAs.FUNDING:
-            context.require_finalized(Gate.RELEASE_0_13, "cannot read a reversed cost")
-            kind = PostingKind.COST_REVERSED
+        kind = PostingKind.OWN_MONEY_IN if debit.booked_as == BookedAs.FUNDING else PostingKind.COST_REVERSED
         reversal = Posting(
             kind=kind,
             cause_id=debit.debit_id,

@@ -22,11 +22,11 @@ class UndeliveredHold:
 
 def find_undelivered_holds(
     connection: Connection, shop_id: str | None = None, *, limit: int, offset: int = 0
-) -> tuple[list[UndeliveredHold], int]:
-    """Return the holds that are released first, and the number of all. It reads only open holds."""
+) -> list[UndeliveredHold]:
+    """Return the holds that are released first. It reads only open holds."""
     rows = connection.execute(
         text(f"""
-            SELECT count(*) OVER () AS total, h.shop_id, h.order_id, h.seller_id,
+            SELECT h.shop_id, h.order_id, h.seller_id,
                    {left_of_hold_sql("h")} AS amount_minor, h.currency, h.release_at
             FROM shops AS s JOIN holds AS h USING (shop_id)
             WHERE s.shop_id = coalesce(:shop, s.shop_id) AND {is_open_hold_sql("h")}
@@ -35,7 +35,7 @@ def find_undelivered_holds(
         """),
         {"shop": shop_id, "limit": limit, "offset": offset},
     ).all()
-    holds = [
+    return [
         UndeliveredHold(
             shop=row.shop_id,
             order=row.order_id,
@@ -46,4 +46,3 @@ def find_undelivered_holds(
         )
         for row in rows
     ]
-    return holds, rows[0].total if rows else 0

@@ -41,9 +41,9 @@ def test_log_reports_no_false_changes_during_an_upgrade_but_detects_deletion(old
     url, engine = old_database
     execute(
         engine,
-        # The audit runs only where `oldest_code` is at least 0.12.0's.
+        # The audit runs only where `oldest_code` is at least the previous release's.
         """INSERT INTO deployment (deployment_id, protection_day_seconds, proven_since, oldest_code)
-           VALUES (1, 1, now(), '0154')""",
+           VALUES (1, 1, now(), '0166')""",
         *map(_A_SHOP.format, ("kept", "changed", "deleted")),
     )
     migrate(url)

@@ -5,14 +5,12 @@ The upgrade is either straight to this release, or to 0.12.0, which has read no 
 """
 
 import json
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from tests.integration.banks.iso20022.earlier_releases import FILES, TWO_REFERENCES, list_of, read_as_release
 from tests.integration.banks.iso20022.exported_ranges import events
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.statement_files import entry, statement
 
 PUBLISHED = json.loads(Path(__file__).with_name("earlier_releases.json").read_text())
@@ -23,12 +21,6 @@ NEW_FILE = statement("25", "27", entry("2.00", TWO_REFERENCES), id_="new")
 def release(request, bank):
     read_as_release(bank, request.param, *FILES[request.param])
     return request.param
-
-
-@pytest.fixture(autouse=True, params=["final", "beside 0.12.0"])
-def upgrade(request, bank):
-    with nullcontext() if request.param == "final" else unfinalized(bank.engine, "0154"):
-        yield
 
 
 def restore(bank):

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.banks.iso20022.earlier_releases import list_of
 from tests.integration.banks.iso20022.exported_ranges import events
 from tests.integration.banks.iso20022.release_0_12 import FILES, SETTINGS
-from tests.workflow_support.harness import unfinalized
 
 PUBLISHED = json.loads(Path(__file__).with_name("release_0_12.json").read_text())
 
@@ -26,20 +26,19 @@ def published(bank):
     return dict(events(bank))
 
 
-def read_before_finalization(bank):
-    with unfinalized(bank.engine, "0154"):
-        for name, content in FILES.items():
-            bank.receive(name, content)
-
-
-def test_files_are_read_as_by_release_0_12_until_the_upgrade_is_final(bank):
-    read_before_finalization(bank)
-    assert published(bank) == PUBLISHED
+def read_as_release_0_12(bank):
+    """Book the files by its rules, and leave no list of them: only a later release writes that."""
+    list_of(bank, "0.12").write_text(json.dumps({name: len(content) for name, content in FILES.items()}))
+    bank.restart()
+    for name, content in FILES.items():
+        bank.receive(name, content)
+    list_of(bank, "0.12").unlink()
+    bank.configure(**SETTINGS)
 
 
 @pytest.mark.parametrize("has_read_since", [False, True], ids=["at once", "after a new file"])
 def test_files_of_release_0_12_publish_the_same_events_after_a_restore(bank, has_read_since):
-    read_before_finalization(bank)
+    read_as_release_0_12(bank)
     done = {path.name: path.read_bytes() for path in bank.profile.folders.done.glob("[!.]*")}
     if has_read_since:
         bank.receive("again.xml", FILES["first.xml"] + b"\n")

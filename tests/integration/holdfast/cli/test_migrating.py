@@ -116,15 +116,8 @@ def init_request(tmp_path, database_url, broker_url, test_servers):
     return InstallRequest(tmp_path, database_url, management_url, is_production=False)
 
 
-def test_init_gives_the_upgrades_warnings_until_it_is_finalized(init_request, harness):
-    warning = f"shop {harness.a_shop()} starts the protection period at payment"
-    with unfinalized(harness.engine, "0154"):
-        assert warning in "\n".join(Installation(init_request).find_warnings())
-    assert warning not in "\n".join(Installation(init_request).find_warnings())
-
-
 def test_init_refuses_a_database_that_is_too_old_before_it_plans_a_step(init_request, harness):
-    with unfinalized(harness.engine, "0148"), pytest.raises(CommandFailed, match="stop every process"):
+    with unfinalized(harness.engine, "0154"), pytest.raises(CommandFailed, match="stop every process"):
         Installation(init_request)
 
 

@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from tests.integration.holdfast.sellers.market import Bank, Market
+from tests.integration.workers.escrow.rows_before_0_13 import holds_before_0_13
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
@@ -18,7 +19,6 @@ from tests.workflow_support.events import (
     order_postponed,
     refund_requested,
 )
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link, enable_page
 from tests.workflow_support.seller_page import serving_page, visitor
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
@@ -204,7 +204,7 @@ def test_hold_shows_its_delivery_deadline_until_the_order_is_delivered(harness, 
 def test_hold_from_before_0_13_shows_no_delivery_deadline_once_its_period_began(harness, page_of):
     shop = HandlerShop(harness, currency="EUR")
     start_periods_at_delivery(harness, shop.id)
-    with unfinalized(harness.engine, "0154"):
+    with holds_before_0_13():
         order = paid(shop, 500_00)
     harness.pass_protection(shop.id, order["order_id"], but_for="2 days")
     assert page_of(shop.id)("holds")["items"][0]["delivery"] is None

@@ -41,6 +41,7 @@ from tests.integration.workers.escrow.lifecycle_support import (
     release_at,
     timeline,
 )
+from tests.integration.workers.escrow.rows_before_0_13 import holds_before_0_13
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
@@ -54,7 +55,6 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.races import while_paused
 from workers.escrow.clawbacks.commands import AddClawback
@@ -180,7 +180,7 @@ def test_the_period_starts_at_each_sellers_first_delivery(harness, clock):
 
 def test_period_of_a_hold_from_before_0_13_starts_after_the_agreed_delivery_days(harness, clock):
     shop = a_shop(harness, period_starts="delivery", delivery_days=90)
-    with unfinalized(harness.engine, "0154"):
+    with holds_before_0_13():
         order = held_order(harness, shop)
     latest = release_at(only_event(harness.emitted, "order.held"))
     change_terms(harness, shop, period_starts="payment")

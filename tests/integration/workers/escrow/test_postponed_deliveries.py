@@ -32,6 +32,7 @@ from tests.integration.workers.escrow.lifecycle_support import (
     release_at,
     timeline,
 )
+from tests.integration.workers.escrow.rows_before_0_13 import holds_before_0_13
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
@@ -43,7 +44,6 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.postponements import commands
 from workers.escrow.postponements.commands import EndPostponement
@@ -57,7 +57,7 @@ __all__ = ["clock", "engine"]
 def shop(harness, request):
     """Its period of 3 days starts at delivery, or without one after 30 days; it can postpone that by 90."""
     terms = {"postpone_days": 90, "release_undelivered": True, "fee_bps": 1_000}
-    with nullcontext() if request.param == "from 0.13" else unfinalized(harness.engine, "0154"):
+    with nullcontext() if request.param == "from 0.13" else holds_before_0_13():
         yield a_shop(harness, period_starts="delivery", **terms)
 
 

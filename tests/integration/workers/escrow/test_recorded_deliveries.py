@@ -21,7 +21,6 @@ from tests.integration.workers.escrow.lifecycle_support import (
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import order_delivered, refund_requested
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.delivery_commands import MAX_ORDERS, RecordDeliveries
 from workers.shops.commands import CloseShop
 
@@ -125,8 +124,6 @@ def test_mistyped_order_or_seller_records_nothing(harness, shop):
         record(harness, shop, order, seller="s-9")
     with pytest.raises(BadUsage, match="another proposal"):
         recording(shop, *[order] * (MAX_ORDERS + 1))
-    with unfinalized(harness.engine, "0154"), pytest.raises(CommandFailed, match="migrate --finalize"):
-        record(harness, shop, order)
     assert count_scheduled(harness, shop) == 0
 
 

@@ -10,7 +10,6 @@ from tests.integration.command_support.command_runs import books_are_right, outb
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.command_support.lost_transfers import WHY
 from tests.workflow_support.events import dispute_opened, dispute_resolved, refund_requested
-from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.shops import HandlerShop
 from workers.escrow.disputes.operator_decisions import ACTIONS
 from workers.escrow.disputes.refunds import refund_key_of
@@ -174,8 +173,3 @@ def test_new_decision_waits_for_a_replay(restored):
     refused = restored.refund(REFUND_ID, "20.00")
     restored.harness.execute("UPDATE replays SET state = 'finished', finished_at = now()")
     assert "lost events are being replayed" in refused.err
-
-
-def test_refund_for_an_active_shop_waits_for_the_finalized_upgrade(restored):
-    with unfinalized(restored.harness.engine, "0154"):
-        assert "migrate --finalize" in restored.refund(REFUND_ID, "20.00").err

@@ -29,11 +29,11 @@ from tests.integration.workers.escrow.lifecycle_support import (
     release_at,
     timeline,
 )
+from tests.integration.workers.escrow.rows_before_0_13 import holds_before_0_13
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import order_delivered, order_postponed, refund_requested
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.commands import ResolveDispute
 from workers.escrow.disputes.delivery_commands import RecordDeliveries
 from workers.query.monitoring.overview import read_due
@@ -261,7 +261,7 @@ def test_postponement_to_before_a_late_funding_keeps_its_period(harness, clock):
 
 
 def test_hold_from_before_the_upgrade_keeps_its_rules(harness, clock, shop):
-    with unfinalized(harness.engine, "0154"):
+    with holds_before_0_13():
         held_order(harness, shop, splits={SELLER: 1_000})
     held_order(harness, shop, splits={SELLER: 10_000})
     passes(harness, clock, 30 * DAY)

@@ -12,7 +12,6 @@ from tests.integration.workers.payment.settlements.card_support import emitted, 
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, notice_reported
 from tests.workflow_support.events import an_event, order_paid
-from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import DismissLoss
 from workers.query.records.unnamed_losses import find_unnamed_losses
 
@@ -219,18 +218,11 @@ def test_one_seller_or_the_loss_of_everything_asks_nothing(shop, splits, amount,
 
 
 def test_case_from_before_the_upgrade_asks_nothing(shop, order):
-    with unfinalized(shop.harness.engine, "0154"):
-        shop.notify(order, "x", "dispute open", 40_00)
+    shop.notify(order, "x", "dispute open", 40_00)
+    shop.harness.execute("UPDATE losses SET asks_for_sellers = NULL WHERE shop_id = :shop", shop=shop.id)
     lose(shop, order, minute=1)
     assert warning(shop) == ""
     assert withdrawable(shop, order) == [36_00, 24_00]
-    assert listed(shop) == []
-
-
-def test_nothing_is_asked_while_older_workers_may_run(shop, order):
-    with unfinalized(shop.harness.engine, "0154"):
-        lose(shop, order)
-        assert withdrawable(shop, order) == [36_00, 24_00]
     assert listed(shop) == []
 
 
