@@ -20,6 +20,8 @@ It serves the bank interface, and these endpoints:
                          entry fields and Idempotency-Key; returns statement_lines
   POST /debits           books debits; a reversal above the reference's credits needs takes_back
   POST /settlements      publishes {"report"} as provider.settled, and books its net amount
+  GET /bookings/KEY      the statement_lines, amount and note (the header Booking-Note) of what one
+                         of these three booked under an Idempotency-Key
   POST /statements       closes the statement of {"account"}, one per currency; transfers appear
                          only if posted as debits of kind transfer
   POST /statement/again  republishes all entries with the same ids

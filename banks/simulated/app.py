@@ -15,7 +15,7 @@ from starlette.routing import Route
 from banks.interface import KEY_HEADER, TransferInterface, no_such_thing, read_body, refused
 from banks.simulated.book import Book
 from banks.simulated.journal import JournalFailed
-from banks.simulated.wire import BEHAVIOUR, CREDITS, DEBITS, SETTLEMENT, STATEMENT
+from banks.simulated.wire import BEHAVIOUR, CREDITS, DEBITS, NOTE_HEADER, SETTLEMENT, STATEMENT
 from banks.wire import RequestRefused, invalid, read_request
 
 log = structlog.get_logger(__name__)
@@ -47,17 +47,26 @@ class _Interface(TransferInterface):
 
     async def credit(self, request: Request) -> Response:
         credits_ = read_request(CREDITS, await read_body(request))
-        lines = await run_in_threadpool(self._bank.credit, credits_, _key(request))
+        lines = await run_in_threadpool(self._bank.credit, credits_, _key(request), _note(request))
         return JSONResponse({"statement_lines": lines})
 
     async def debit(self, request: Request) -> Response:
         debits = read_request(DEBITS, await read_body(request))
-        lines = await run_in_threadpool(self._bank.debit, debits, _key(request))
+        lines = await run_in_threadpool(self._bank.debit, debits, _key(request), _note(request))
         return JSONResponse({"statement_lines": lines})
 
     async def settle(self, request: Request) -> Response:
         settlement = read_request(SETTLEMENT, await read_body(request))
-        return JSONResponse({"statement_lines": await run_in_threadpool(self._bank.settle, settlement)})
+        lines = await run_in_threadpool(self._bank.settle, settlement, _key(request), _note(request))
+        return JSONResponse({"statement_lines": lines})
+
+    async def booking(self, request: Request) -> Response:
+        booking = await run_in_threadpool(self._bank.find_booking, request.path_params["key"])
+        if booking is None:
+            raise HTTPException(HTTPStatus.NOT_FOUND)
+        return JSONResponse(
+            {"statement_lines": booking.statement_lines, "amount": booking.amount_minor, "note": booking.note}
+        )
 
     async def close_statements(self, request: Request) -> Response:
         wanted = read_request(STATEMENT, await read_body(request))
@@ -99,6 +108,7 @@ def create_app(book: Book, *, public_key: str, on_failure: Callable[[], None]) -
             Route("/credits", interface.credit, methods=["POST"]),
             Route("/debits", interface.debit, methods=["POST"]),
             Route("/settlements", interface.settle, methods=["POST"]),
+            Route("/bookings/{key}", interface.booking, methods=["GET"]),
             Route("/statements", interface.close_statements, methods=["POST"]),
             Route("/statement/again", interface.publish_again, methods=["POST"]),
             Route("/behaviour", interface.behave, methods=["PUT"]),
@@ -113,6 +123,10 @@ def create_app(book: Book, *, public_key: str, on_failure: Callable[[], None]) -
             HTTPException: no_such_thing,
         },
     )
+
+
+def _note(request: Request) -> str | None:
+    return request.headers.get(NOTE_HEADER)
 
 
 def _key(request: Request) -> str | None:

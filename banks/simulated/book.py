@@ -19,7 +19,7 @@ from typing import Any
 from banks.interface import Submitted
 from banks.publishing import BankEvent
 from banks.simulated import statements
-from banks.simulated.buyers_account import BookedSide, BuyersAccount
+from banks.simulated.buyers_account import BookedSide, Booking, BuyersAccount
 from banks.simulated.journal import Entry, Journal
 from banks.simulated.statements import event_of
 from banks.simulated.transfers import Transfer, TransferState
@@ -200,33 +200,44 @@ class Book:
 
     # --- the statement of the account that buyers pay into ---
 
-    def credit(self, requests: Sequence[CreditRequest], key: str | None = None) -> list[str]:
+    def credit(
+        self, requests: Sequence[CreditRequest], key: str | None = None, note: str | None = None
+    ) -> list[str]:
         """Book buyers' transfers and return one statement line for each.
 
         Raises:
             RequestRefused: 422; the key belongs to a request with different content.
         """
         with self._changed:
-            return self._book_lines(BookedSide.CREDITED, requests, key)
+            return self._book_lines(BookedSide.CREDITED, requests, key, note)
 
-    def debit(self, requests: Sequence[DebitRequest], key: str | None = None) -> list[str]:
+    def debit(
+        self, requests: Sequence[DebitRequest], key: str | None = None, note: str | None = None
+    ) -> list[str]:
         """Reverse credits and return one statement line for each.
 
         Raises:
             RequestRefused: 400 if the reversal exceeds what was credited, 422 as in `credit`.
         """
         with self._changed:
-            if not self._account.has_booked(key):
+            if self._account.find_booking(key) is None:
                 self._account.refuse_overdraft(requests)
-            return self._book_lines(BookedSide.DEBITED, requests, key)
+            return self._book_lines(BookedSide.DEBITED, requests, key, note)
 
-    def settle(self, request: SettlementRequest) -> list[str]:
+    def settle(
+        self, request: SettlementRequest, key: str | None = None, note: str | None = None
+    ) -> list[str]:
         """Publish a provider's report and book its net amount, both or neither; return the statement line."""
         with self._changed:
-            statement_lines, entries = self._account.draft_settlement(self._journal_id, request)
+            statement_lines, entries = self._account.draft_settlement(self._journal_id, request, key, note)
             self._write(entries)
             self._changed.notify_all()
             return statement_lines
+
+    def find_booking(self, key: str) -> Booking | None:
+        """Return the credits, debits or settlement that were booked under an Idempotency-Key."""
+        with self._changed:
+            return self._account.find_booking(key)
 
     def wait(self, stopping: threading.Event, limit: int, timeout_s: float) -> list[BankEvent]:
         """Return the oldest unpublished lines as events of one type; empty after `timeout_s` without any."""
@@ -265,9 +276,13 @@ class Book:
             return len(self._account.unpublished)
 
     def _book_lines(
-        self, kind: BookedSide, requests: Sequence[CreditRequest | DebitRequest], key: str | None
+        self,
+        kind: BookedSide,
+        requests: Sequence[CreditRequest | DebitRequest],
+        key: str | None,
+        note: str | None,
     ) -> list[str]:
-        statement_lines, entries = self._account.draft(self._journal_id, kind, requests, key)
+        statement_lines, entries = self._account.draft(self._journal_id, kind, requests, key, note)
         if entries:
             self._write(entries)
             self._changed.notify_all()

@@ -25,11 +25,13 @@ class BookedSide(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class _Repeatable:
-    """An earlier request for statement lines, recognised by its Idempotency-Key."""
+class Booking:
+    """An earlier request for statement lines, recognised by its Idempotency-Key; `note` is its sender's."""
 
     content_hash: str
     statement_lines: tuple[str, ...]
+    amount_minor: int
+    note: str | None
 
 
 class BuyersAccount:
@@ -44,11 +46,11 @@ class BuyersAccount:
         self._statement: dict[str, Entry] = {}
         self._statements = Statements()
         self._standing: defaultdict[tuple[str, str], int] = defaultdict(int)
-        self._repeatable: dict[str, _Repeatable] = {}
+        self._bookings: dict[str, Booking] = {}
 
-    def has_booked(self, key: str | None) -> bool:
-        """Tell whether a request under this Idempotency-Key was booked."""
-        return key in self._repeatable
+    def find_booking(self, key: str | None) -> Booking | None:
+        """Return what was booked under this Idempotency-Key, if anything."""
+        return None if key is None else self._bookings.get(key)
 
     def refuse_overdraft(self, requests: Sequence[DebitRequest]) -> None:
         """Check that the debits reverse no more than remains of their credits.
@@ -76,6 +78,7 @@ class BuyersAccount:
         kind: BookedSide,
         requests: Sequence[CreditRequest | DebitRequest],
         key: str | None,
+        note: str | None,
     ) -> tuple[list[str], list[Entry]]:
         """Return a request's statement lines, and their journal entries unless they are already booked.
 
@@ -85,7 +88,7 @@ class BuyersAccount:
         content = hashlib.sha256(kind.encode())
         for request in requests:
             content.update(b"\n" + request.model_dump_json(exclude_none=True).encode())
-        known = self._repeatable.get(key) if key is not None else None
+        known = self.find_booking(key)
         if known is not None:
             if known.content_hash != content.hexdigest():
                 raise RequestRefused(
@@ -109,11 +112,14 @@ class BuyersAccount:
                     "key": key,
                     "content_hash": content.hexdigest(),
                     "statement_lines": statement_lines,
+                    "note": note,
                 }
             )
         return statement_lines, entries
 
-    def draft_settlement(self, journal_id: str, request: SettlementRequest) -> tuple[list[str], list[Entry]]:
+    def draft_settlement(
+        self, journal_id: str, request: SettlementRequest, key: str | None, note: str | None
+    ) -> tuple[list[str], list[Entry]]:
         """Return the statement line that pays a settlement, if it needs one, and the journal entries."""
         report = request.report
         reported: Entry = {
@@ -137,7 +143,7 @@ class BuyersAccount:
         else:
             kind = BookedSide.DEBITED
             line = DebitRequest.model_validate(fields | {"kind": DebitKind.OTHER})
-        statement_lines, entries = self.draft(journal_id, kind, [line], reported["event_id"])
+        statement_lines, entries = self.draft(journal_id, kind, [line], key or reported["event_id"], note)
         return statement_lines, [reported, *entries]
 
     def draft_closing(self, journal_id: str, request: StatementRequest) -> list[Entry]:
@@ -172,8 +178,13 @@ class BuyersAccount:
             case statements.REPORTED:
                 self._statement[name_of(entry)] = self.unpublished[name_of(entry)] = entry
             case "request_booked":
-                self._repeatable[entry["key"]] = _Repeatable(
-                    entry["content_hash"], tuple(entry["statement_lines"])
+                lines = tuple(entry["statement_lines"])
+                self._bookings[entry["key"]] = Booking(
+                    content_hash=entry["content_hash"],
+                    statement_lines=lines,
+                    amount_minor=sum(self._statement[line]["amount"] for line in lines),
+                    # Journals of releases up to 0.13 have no notes.
+                    note=entry.get("note"),
                 )
 
     def _apply_closing(self, entry: Entry) -> None:

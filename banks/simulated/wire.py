@@ -11,6 +11,8 @@ from schemas.event_data import Strict
 from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OneLine, QuotedReference, QuotedText
 from schemas.provider_settled import ProviderSettled
 
+# Text that the bank stores with an Idempotency-Key, and returns with its booking.
+NOTE_HEADER = "booking-note"
 MAX_LINES = 10_000
 _MAX_DELAY_SECONDS = 30 * 86_400
 

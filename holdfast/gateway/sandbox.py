@@ -20,14 +20,15 @@ from holdfast.gateway import messages
 from holdfast.gateway.access import Access, read_bearer_key
 from holdfast.gateway.lenient import normalize
 from holdfast.gateway.problems import NO_STORE, Problem, invalid
-from holdfast.gateway.routes import JSON_TYPE
+from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE
 from holdfast.gateway.routing import Endpoint
 from holdfast.gateway.sending import DATABASE_SECONDS
-from holdfast.sandbox.buyer import BankUnavailable, Buyer, Receipt, simulated_bank_url
+from holdfast.sandbox.buyer import BankUnavailable, Buyer, KeyReused, Receipt, simulated_bank_url
 from infra.settings import Settings
 from schemas.event_data import Strict
 from schemas.fields import AmountMinor, ExternalId
 from schemas.inbound import describe_invalid, list_invalid
+from schemas.reasons import Reason
 
 
 class _Body(Strict):
@@ -49,20 +50,25 @@ def sandbox_endpoints(settings: Settings, engine: Engine) -> dict[str, Endpoint]
 
 
 async def _post(
-    access: Access, act: Callable[[str, str, Amount | None], Receipt], request: Request
+    access: Access, act: Callable[[str, str, Amount | None, str | None], Receipt], request: Request
 ) -> Response:
     bearer = read_bearer_key(request.headers.getlist("authorization"))
     async with asyncio.timeout(DATABASE_SECONDS):
         await access.admit_bearer(bearer, ("orders",))
+    key = messages.read_event_id(request) if IDEMPOTENCY_HEADER in request.headers else None
     body = await _read_body(request)
     amount = None if body.amount is None else Amount(body.amount)
     try:
-        receipt = await run_in_threadpool(act, bearer.shop_id, body.order_id, amount)
+        receipt = await run_in_threadpool(act, bearer.shop_id, body.order_id, amount, key)
     except BankUnavailable as error:
         raise Problem(HTTPStatus.SERVICE_UNAVAILABLE, str(error)) from None
+    except KeyReused as error:
+        raise Problem(
+            HTTPStatus.UNPROCESSABLE_ENTITY, str(error), reason=Reason.CONFLICTING_DUPLICATE
+        ) from None
     except CommandFailed as error:
         raise Problem(HTTPStatus.UNPROCESSABLE_ENTITY, str(error)) from None
-    # Not 202 while Holdfast is behind: clients repeat such a request, which would pay again.
+    # Not 202 while Holdfast is behind: clients repeat such a request, which without a key would pay again.
     return JSONResponse(asdict(receipt), headers=NO_STORE)
 
 

@@ -5,6 +5,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -14,7 +15,10 @@ import pika
 import psycopg
 import pytest
 from pika.exceptions import ChannelClosedByBroker
+from sqlalchemy import create_engine, event
+from sqlalchemy.exc import TimeoutError as PoolTimeout
 
+from holdfast.sandbox.buyer import Buyer
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import DATABASE, Installation
 from holdfast.sandbox.services import services_in
@@ -165,6 +169,65 @@ def test_the_simulated_buyer_pays_in_parts_and_charges_back(installation, market
     totals = httpx.get(f"{installation.bank_url}/journal/counts", trust_env=False).json()["totals"]
     assert totals["credited"] == totals["debited"]
     assert json.loads(installation.run_command("suspense", "list", "--json")) == []
+
+
+def _bank_total_minor(installation, side):
+    totals = httpx.get(f"{installation.bank_url}/journal/counts", trust_env=False).json()["totals"]
+    return sum(totals[side].values())
+
+
+@pytest.mark.parametrize("method", ["transfer", "card"])
+def test_sandbox_requests_move_money_once_for_each_idempotency_key(installation, market, method):
+    order = market.order(splits={"s-1": 10_000})
+    if method == "card":
+        order |= {"provider": "market-cards", "provider_reference": "pi_2"}
+    market.ask("order.paid", order).raise_for_status()
+    named = {"order_id": order["order_id"]}
+    requests = [
+        ("pay", "credited", {"amount": 3_000}, 3_000),
+        # Once it is booked, nothing is due, or left to charge back.
+        ("pay", "credited", {}, 7_000),
+        ("chargeback", "debited", {"amount": 2_000}, 2_000),
+        ("chargeback", "debited", {}, 8_000),
+    ]
+    for action, side, fields, amount_minor in requests:
+        before_minor = _bank_total_minor(installation, side)
+        request = (f"sandbox/{action}", named | fields, f"{method}-{amount_minor}")
+        with ThreadPoolExecutor() as pool:
+            concurrent = [pool.submit(market.post, *request) for _ in range(4)]
+        responses = [*(future.result() for future in concurrent), market.post(*request)]
+        receipt = named | {"amount": amount_minor, "currency": "CNY", "method": method, "booked": True}
+        assert [response.json() for response in responses] == [receipt] * 5
+        assert _bank_total_minor(installation, side) == before_minor + amount_minor
+
+    before_minor = _bank_total_minor(installation, "credited")
+    for action, amount_minor in (("pay", 3_001), ("chargeback", 3_000)):
+        reused = market.post(f"sandbox/{action}", named | {"amount": amount_minor}, f"{method}-3000")
+        assert problem(reused, 422)["reason"] == "conflicting_duplicate"
+    assert _bank_total_minor(installation, "credited") == before_minor
+
+
+def test_payment_is_reported_although_the_database_fails_afterwards(installation, market):
+    order = market.order(splits={"s-1": 10_000})
+    market.ask("order.paid", order).raise_for_status()
+    before_minor = _bank_total_minor(installation, "credited")
+    engine = create_engine(
+        "postgresql+psycopg://", creator=lambda: psycopg.connect(installation.database_url)
+    )
+
+    @event.listens_for(engine, "engine_connect")
+    def fail_once_paid(_connection):
+        if _bank_total_minor(installation, "credited") > before_minor:
+            raise PoolTimeout
+
+    receipt = Buyer(engine, installation.bank_url).pay("market", order["order_id"], None, key="slow")
+    engine.dispose()
+    assert receipt.amount == 10_000
+    assert not receipt.booked
+    # Another process answers the repeat.
+    repeat = market.post("sandbox/pay", {"order_id": order["order_id"]}, "slow")
+    assert repeat.json()["booked"]
+    assert _bank_total_minor(installation, "credited") == before_minor + 10_000
 
 
 def test_the_simulated_buyer_needs_a_key_and_a_valid_body(market):

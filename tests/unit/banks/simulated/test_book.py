@@ -239,9 +239,11 @@ def test_new_journal_does_not_reuse_the_statement_entry_ids_of_another(bank: Ban
 
 
 def test_credits_with_an_idempotency_key_are_booked_once(bank: Bank) -> None:
-    lines = bank.book.credit([a_credit(), a_credit("RF-2")], "key")
+    lines = bank.book.credit([a_credit(), a_credit("RF-2")], "key", "a note")
     assert bank.book.credit([a_credit(), a_credit("RF-2")], "key") == lines
-    assert bank.restart().credit([a_credit(), a_credit("RF-2")], "key") == lines
+    assert bank.restart().credit([a_credit(), a_credit("RF-2")], "key", "a later note") == lines
+    assert bank.book.find_booking("key").note == "a note"
+    assert bank.book.find_booking("key").amount_minor == 2 * a_credit().amount
     assert bank.book.counts()["totals"]["credited"] == {"EUR": 1_000}
     with pytest.raises(RequestRefused) as refused:
         bank.book.credit([a_credit()], "key")
