@@ -1,25 +1,26 @@
 """A connection to RabbitMQ that is opened on first use and again after it is lost."""
 
+import os
 import re
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
-from typing import Any
+import weakref
+from collections.abc import Callable
+from functools import partial
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pika
-from pika.adapters.blocking_connection import BlockingChannel
 from pika.adapters.utils.connection_workflow import AMQPConnectorException
-from pika.exceptions import AMQPError, ChannelClosedByBroker, UnroutableError
+from pika.exceptions import AMQPError, ChannelClosedByBroker
 
+from holdfast_client.connection import Connection, Nacked, Returned
 from holdfast_client.errors import Refused, Unavailable
-from holdfast_client.outages import OutageLog, expecting_disconnect, pauses
+from holdfast_client.outages import OutageLog, pauses
 from holdfast_client.per_process import PerProcess
 from holdfast_client.urls import check_login, malformed
 
-CONNECTION_ERRORS = (AMQPError, AMQPConnectorException, OSError)
+CONNECTION_ERRORS = (AMQPError, AMQPConnectorException, OSError, Nacked, Returned)
 
 # A broker that stops responding, blocks publishers or sends no confirm ends an attempt after about this long.
 _SILENCE_SECONDS = 15
@@ -28,6 +29,9 @@ _SHORTEST_ATTEMPT_SECONDS = 2
 _LOGIN_REFUSALS = ("ACCESS_REFUSED", "NOT_ALLOWED")
 # RabbitMQ's limits on connections and channels are NOT_ALLOWED too, but end when another client disconnects.
 _LIMIT = re.compile(r"connection limit|reached the maximum allowed")
+
+# Gets a connection, and the deadline of this attempt.
+type _Action = Callable[[Connection, float], None]
 
 
 class Broker:
@@ -38,7 +42,7 @@ class Broker:
         wanted_seconds = max(timeout_seconds, _SHORTEST_ATTEMPT_SECONDS)
         attempt_seconds = min(wanted_seconds, _SILENCE_SECONDS)
         self._place = f"the broker at {self._parameters.host}:{self._parameters.port}"
-        self._connection = PerProcess(lambda: _Connection(self._parameters, attempt_seconds))
+        self._connection = PerProcess(partial(_SharedConnection, self._parameters, attempt_seconds))
         self._outage = OutageLog()
 
     @property
@@ -46,7 +50,7 @@ class Broker:
         credentials = self._parameters.credentials
         return credentials.username if isinstance(credentials, pika.PlainCredentials) else None
 
-    def run[Result](self, action: Callable[[BlockingChannel], Result], *, deadline: float) -> Result:
+    def run(self, action: _Action, *, deadline: float) -> None:
         """
         Run an action that is safe to repeat, reconnecting until a deadline of `time.monotonic`.
 
@@ -55,13 +59,12 @@ class Broker:
             Unavailable: the deadline has passed.
         """
         connection = self._connection.get()
-        # The broker closes idle connections, so the loss of an old one is no sign of an outage.
+        # A firewall or a suspended machine loses idle connections unnoticed, which is no sign of an outage.
         may_be_stale = connection.is_open
         back_off = pauses()
         while True:
             try:
-                with expecting_disconnect() if may_be_stale else nullcontext():
-                    result = connection.run(action)
+                connection.run(action)
             except CONNECTION_ERRORS as error:
                 self.raise_if_refused(error)
                 if may_be_stale and not isinstance(error, TimeoutError):
@@ -74,14 +77,14 @@ class Broker:
                 time.sleep(pause)
             else:
                 self.report_success()
-                return result
+                return
 
     def close(self) -> None:
         self._connection.get().close()
 
-    def connect(self) -> pika.BlockingConnection:
+    def connect(self) -> Connection:
         """Try once to open a connection that the caller owns."""
-        return pika.BlockingConnection(self._parameters)
+        return Connection(self._parameters)
 
     def raise_if_refused(self, error: Exception) -> None:
         if (refusal := _refusal(error)) is not None:
@@ -105,74 +108,68 @@ class Broker:
         return f"is unavailable: {error!r}"
 
 
-class _Connection:
-    """One process's connection, with one channel in confirm mode."""
+class _SharedConnection:
+    """One process's connection for publishing."""
 
     def __init__(self, parameters: pika.URLParameters, attempt_seconds: float) -> None:
         self._parameters = parameters
         self._attempt_seconds = attempt_seconds
         self._lock = threading.RLock()
-        self._pika: pika.BlockingConnection | None = None
-        self._channel: BlockingChannel | None = None
+        self._connection: Connection | None = None
+        _shared_connections.add(self)
 
     @property
     def is_open(self) -> bool:
-        return self._channel is not None
+        return self._connection is not None
 
-    def run[Result](self, action: Callable[[BlockingChannel], Result]) -> Result:
+    def run(self, action: _Action) -> None:
         """Try an action once, connecting first if necessary; any error closes the connection."""
         if not self._lock.acquire(timeout=self._attempt_seconds):
             raise TimeoutError("other threads are still waiting for the broker")
         try:
-            if self._pika is None:
-                self._pika = pika.BlockingConnection(self._parameters)
-            with time_limit(self._pika, self._attempt_seconds):
-                if self._channel is None:
-                    self._channel = self._pika.channel()
-                    self._channel.confirm_delivery()
-                return action(self._channel)
-        except BaseException:
-            # This also returns any unacknowledged message to the queue.
-            self.close()
+            action(self._open(), time.monotonic() + self._attempt_seconds)
+        except BaseException as error:
+            self.close(is_responding=not isinstance(error, TimeoutError))
             raise
         finally:
             self._lock.release()
 
-    def close(self) -> None:
+    def close(self, *, is_responding: bool = True) -> None:
         with self._lock:
-            connection = self._pika
-            self._pika = None
-            self._channel = None
+            connection = self._connection
+            self._connection = None
             if connection is not None:
-                close_quietly(connection)
+                self._finalizer.detach()
+                connection.close(is_responding=is_responding)
+
+    def close_if_idle(self) -> None:
+        if self._lock.acquire(blocking=False):
+            try:
+                self.close()
+            finally:
+                self._lock.release()
+
+    def _open(self) -> Connection:
+        if self._connection is None:
+            connection = Connection(self._parameters)
+            # Its thread would keep the connection of a discarded `Publisher` alive for ever.
+            self._finalizer = weakref.finalize(self, connection.abandon)
+            self._finalizer.atexit = False
+            self._connection = connection
+        return self._connection
 
 
-def close_quietly(connection: pika.BlockingConnection) -> None:
-    if connection.is_open:
-        with (
-            suppress(AMQPError, OSError),
-            expecting_disconnect(),
-            time_limit(connection, _SHORTEST_ATTEMPT_SECONDS),
-        ):
-            connection.close()
+_shared_connections: weakref.WeakSet[_SharedConnection] = weakref.WeakSet()
 
 
-@contextmanager
-def time_limit(connection: pika.BlockingConnection, seconds: float) -> Iterator[None]:
-    """
-    Drop the connection if the block outlasts the limit, so that the blocked call raises `TimeoutError`.
+def _close_before_fork() -> None:
+    """End pika's threads: a process that forks with threads gets a warning, and its child may deadlock."""
+    for connection in _shared_connections.copy():
+        connection.close_if_idle()
 
-    Heartbeats continue while a queue without a leader confirms nothing. Pika's blocking calls take no timeout
-    and run no public timers, so this ends the stream as pika's own heartbeat check does.
-    """
-    inner: Any = connection._impl  # noqa: SLF001
-    error = TimeoutError(f"no reply within {seconds:g} s")
-    timer = inner.ioloop.call_later(seconds, lambda: inner.is_closed or inner._terminate_stream(error))  # noqa: SLF001
-    try:
-        yield
-    finally:
-        if not inner.is_closed:
-            inner.ioloop.remove_timeout(timer)
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_close_before_fork, after_in_child=_shared_connections.clear)
 
 
 def _parse_url(url: str) -> pika.URLParameters:
@@ -210,8 +207,8 @@ def _parse_url(url: str) -> pika.URLParameters:
 def _refusal(error: Exception) -> str | None:
     if isinstance(error, ChannelClosedByBroker):
         return str(error.reply_text)
-    if isinstance(error, UnroutableError):
-        return "no queue takes this event type"
+    if isinstance(error, Returned):
+        return str(error)
     if any(code in repr(error) for code in _LOGIN_REFUSALS) and not _LIMIT.search(repr(error)):
         return "check the URL's user, password and virtual host"
     return None

@@ -3,7 +3,6 @@
 import logging
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 
 log = logging.getLogger("holdfast_client")
@@ -14,28 +13,22 @@ _REMINDER_SECONDS = 30
 # Each of these logs a lost connection as an error. A filter on their parent would not see their records.
 _PIKA_LOGGERS = (
     "pika.adapters.base_connection",
-    "pika.adapters.blocking_connection",
     "pika.adapters.utils.io_services_utils",
 )
-_expects_disconnect = ContextVar("expects_disconnect", default=False)
+_is_muted = ContextVar("is_muted", default=False)
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    return record.levelno < logging.ERROR or not _expects_disconnect.get()
+    return record.levelno < logging.ERROR or not _is_muted.get()
 
 
 for _name in _PIKA_LOGGERS:
     logging.getLogger(_name).addFilter(_is_worth_logging)
 
 
-@contextmanager
-def expecting_disconnect() -> Iterator[None]:
-    """Keep pika from logging the errors that it raises in this block. Other threads are not affected."""
-    token = _expects_disconnect.set(True)
-    try:
-        yield
-    finally:
-        _expects_disconnect.reset(token)
+def mute_pika_in_this_thread() -> None:
+    """Keep the thread of one of our connections from logging its loss, which `OutageLog` reports."""
+    _is_muted.set(True)
 
 
 def pauses() -> Iterator[float]:

@@ -115,8 +115,8 @@ class Sender:
         )
         try:
             broker.run(
-                lambda channel: channel.basic_publish(
-                    _EXCHANGE, event.type, event.body, properties, mandatory=True
+                lambda connection, attempt_deadline: connection.publish(
+                    _EXCHANGE, event.type, event.body, properties, attempt_deadline
                 ),
                 deadline=deadline,
             )

@@ -1,19 +1,22 @@
-"""A consumer's connection. It has its own thread, so that heartbeats continue while a handler runs."""
+"""A consumer's connection. Its own thread reconnects and requeues, also while a handler runs."""
 
 import queue
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, cast
 
 import pika
-from pika.adapters.blocking_connection import BlockingChannel
-from pika.exceptions import ChannelClosedByBroker, ConsumerCancelled
+from pika.adapters.thread_safe_connection import Channel
+from pika.exceptions import ChannelClosedByBroker
 from pika.spec import ACCESS_REFUSED, Basic
 
-from holdfast_client.broker import CONNECTION_ERRORS, Broker, close_quietly, time_limit
+from holdfast_client.broker import CONNECTION_ERRORS, Broker
+from holdfast_client.connection import Connection
 from holdfast_client.outages import log, pauses
 
 # RabbitMQ closes the channel of a message that stays unacknowledged for its `consumer_timeout`. That is 30
@@ -28,6 +31,7 @@ _CLOSE_SECONDS = 5
 class Message:
     """An unverified message. Times are of `time.monotonic`."""
 
+    channel: Channel
     tag: int
     headers: dict[str, Any]
     body: bytes
@@ -55,14 +59,13 @@ class Subscription:
         self._lock = threading.Lock()
         self._held: set[Message] = set()
         self._taken: Message | None = None
-        self._to_acknowledge: list[Message] = []
-        self._connection: pika.BlockingConnection | None = None
+        self._connection: Connection | None = None
         self._has_consumed = False
         self._error: BaseException | None = None
         self._is_stopping = False
         # Unlike a condition, a simple queue may be used in a signal handler.
         self._changes: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._closing = threading.Event()
+        self._closing: Future[None] = Future()
         self._thread = threading.Thread(target=self._run, name="holdfast-consumer", daemon=True)
 
     def __enter__(self) -> None:
@@ -70,8 +73,7 @@ class Subscription:
 
     def __exit__(self, *_: object) -> None:
         """Send the last acknowledgements and disconnect, which returns the other messages to the queue."""
-        self._closing.set()
-        self._wake_connection()
+        self._closing.set_result(None)
         self._thread.join(_CLOSE_SECONDS)
 
     def stop(self) -> None:
@@ -106,8 +108,9 @@ class Subscription:
             self._taken = None
             if message in self._held:
                 self._held.remove(message)
-                self._to_acknowledge.append(message)
-        self._wake_connection()
+                # If the connection is lost, the message comes again.
+                with suppress(*CONNECTION_ERRORS):
+                    message.channel.basic_ack(message.tag)
 
     def postpone(self, message: Message, due_at: float) -> None:
         """Keep a message that has failed, and offer it again at that time."""
@@ -120,11 +123,6 @@ class Subscription:
         with self._lock:
             return sum(message.has_failed for message in self._held) >= self._prefetch
 
-    def _wake_connection(self) -> None:
-        if (connection := self._connection) is not None:
-            with suppress(*CONNECTION_ERRORS):
-                connection.add_callback_threadsafe(lambda: None)
-
     def _run(self) -> None:
         back_off = pauses()
 
@@ -136,14 +134,14 @@ class Subscription:
             log.info("consuming %s", self._queue_name)
 
         try:
-            while not self._closing.is_set():
+            while not self._closing.done():
                 try:
                     self._consume(on_subscribed)
                 except CONNECTION_ERRORS as error:
                     if not self._is_interruption(error):
                         self._broker.raise_if_refused(error)
                     self._broker.report_outage(error)
-                    self._closing.wait(next(back_off))
+                    wait([self._closing], next(back_off))
         except BaseException as error:  # noqa: BLE001 - `take` raises it in the caller's thread
             self._error = error
             self._changes.put(None)
@@ -155,42 +153,46 @@ class Subscription:
 
     def _consume(self, on_subscribed: Callable[[], None]) -> None:
         connection = self._connection = self._broker.connect()
+        endings: list[Future[Any]] = [self._closing, connection.ended]
         try:
-            with time_limit(connection, _SUBSCRIBE_SECONDS):
-                channel = connection.channel()
-                channel.basic_qos(prefetch_count=self._prefetch)
-                channel.basic_consume(self._queue_name, self._receive)
+            receive = partial(self._receive, connection)
+            deadline = time.monotonic() + _SUBSCRIBE_SECONDS
+            connection.consume(self._queue_name, self._prefetch, receive, deadline)
             on_subscribed()
-            while not self._closing.is_set():
-                connection.process_data_events(_TICK_SECONDS)
-                if not channel.is_open or not channel.consumer_tags:
-                    raise ConsumerCancelled
-                self._settle(channel)
-            self._settle(channel)
+            while not wait(endings, _TICK_SECONDS, FIRST_COMPLETED).done:
+                self._requeue_overdue()
+            if not self._closing.done():
+                raise connection.ended.result()
         finally:
-            # Delivery tags mean nothing on another channel.
+            # Delivery tags die with their channel, and the broker requeues its messages.
             with self._lock:
+                self._connection = None
                 self._held.clear()
-                self._to_acknowledge.clear()
-            self._connection = None
-            close_quietly(connection)
+            connection.close()
 
     def _receive(
-        self, _channel: BlockingChannel, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
+        self,
+        connection: Connection,
+        channel: Channel,
+        method: Basic.Deliver,
+        properties: pika.BasicProperties,
+        body: bytes,
     ) -> None:
         message = Message(
-            cast("int", method.delivery_tag), properties.headers or {}, body, method.redelivered
+            channel=channel,
+            tag=cast("int", method.delivery_tag),
+            headers=properties.headers or {},
+            body=body,
+            is_redelivered=method.redelivered,
         )
         with self._lock:
-            self._held.add(message)
+            if connection is self._connection:
+                self._held.add(message)
         self._changes.put(None)
 
-    def _settle(self, channel: BlockingChannel) -> None:
+    def _requeue_overdue(self) -> None:
         with self._lock:
-            handled, self._to_acknowledge = self._to_acknowledge, []
             overdue = [message for message in self._held if message.is_overdue and message is not self._taken]
             self._held.difference_update(overdue)
-        for message in handled:
-            channel.basic_ack(message.tag)
         for message in sorted(overdue, key=lambda message: message.tag):
-            channel.basic_nack(message.tag, requeue=True)
+            message.channel.basic_nack(message.tag, requeue=True)

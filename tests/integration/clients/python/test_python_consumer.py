@@ -5,7 +5,6 @@ import base64
 import json
 import logging
 import random
-import select
 import signal
 import subprocess
 import sys
@@ -24,6 +23,7 @@ import pytest
 
 from holdfast_client import Consumer, Publisher, Refused, SigningKey
 from holdfast_client.events import parse_events
+from holdfast_client.subscription import Subscription
 from infra.rabbitmq.access import shop_user
 from infra.rabbitmq.topology import shop_queue
 from schemas.inbound import INBOUND, validate_data
@@ -283,18 +283,14 @@ def test_hanging_handler_is_logged_while_it_hangs(queue, monkeypatch, caplog):
     assert queue.left() == []
 
 
-def test_publisher_dropped_as_idle_reconnects_and_closes_without_logging(queue, caplog):
+def test_publisher_that_lost_its_idle_connection_reconnects_and_closes_without_logging(queue, cable, caplog):
     caplog.set_level(logging.WARNING, "pika")
-    queue.write_file(f"{queue.url}?heartbeat=1")
     with Publisher.from_file(queue.file) as sending, Publisher.from_file(queue.file) as closing_only:
-        hang_ups = select.poll()
-        for publisher in sending, closing_only:
-            publisher.publish("order.cancelled", {"order_id": "o-1"})
-            socket = publisher._broker._connection.get()._pika._impl._transport._sock
-            hang_ups.register(socket, select.POLLRDHUP)
-        wait_until(lambda: len(hang_ups.poll(0)) == 2, what="the broker drops both")
+        sending.publish("order.cancelled", {"order_id": "o-1"})
+        closing_only.publish("order.cancelled", {"order_id": "o-1"})
+        cable.cut()
         sending.publish("order.cancelled", {"order_id": "o-2"})
-    logging.getLogger("pika.adapters.blocking_connection").error("the shop's own")
+    logging.getLogger("pika.adapters.base_connection").error("the shop's own")
     assert [record.getMessage() for record in caplog.records if record.levelno > logging.INFO] == [
         "the shop's own"
     ]
@@ -334,6 +330,26 @@ def test_outage_is_logged_and_an_interrupted_batch_continues(queue, cable, caplo
     assert sorted(handler.handled) == ["a", "b", "c"]
     assert queue.left() == []
     assert "is available again" in caplog.text
+
+
+def test_message_that_arrives_late_from_a_lost_connection_is_not_handled(queue, cable, monkeypatch, caplog):
+    receive = Subscription._receive
+    deliveries = []
+
+    def record(*delivery):
+        deliveries.append(delivery)
+        receive(*delivery)
+
+    monkeypatch.setattr(Subscription, "_receive", record)
+    handler = Handler()
+    queue.put("a")
+    with queue.consuming(handler):
+        handler.wait_for("a")
+        cable.unplug()
+        wait_until(lambda: "is unavailable" in caplog.text, what="the outage is logged")
+        receive(*deliveries[0])
+        subscription = deliveries[0][0]
+        assert not subscription._held
 
 
 def test_consumer_subscribes_again_after_the_broker_cancels_it(queue, caplog):
@@ -397,6 +413,53 @@ def test_sigterm_finishes_the_current_message_and_no_other(queue, mode):
     assert ran.stdout.split() == ["a", "b", "returned"], ran.stderr
     assert ran.returncode == -signal.SIGTERM, ran.stderr
     assert queue.left() == ["c"]
+
+
+_STRICT_SHOP = """
+import gc, os, sys, threading
+from holdfast_client import Consumer, Publisher, Unavailable
+
+def cancel(publisher):
+    publisher.publish("order.cancelled", {"order_id": "o-1"})
+
+publisher = Publisher.from_file(sys.argv[1])
+cancel(publisher)
+if (child := os.fork()) == 0:
+    cancel(publisher)
+    os._exit(0)
+assert os.waitpid(child, 0)[1] == 0
+cancel(publisher)
+publisher.close()
+assert threading.active_count() == 1
+
+cancel(Publisher.from_file(sys.argv[1]))
+gc.collect()
+for thread in set(threading.enumerate()) - {threading.main_thread()}:
+    thread.join()
+
+consumer = Consumer.from_file(sys.argv[1])
+consumer.run(lambda event: consumer.stop())
+try:
+    cancel(Publisher.from_file(sys.argv[2], timeout_seconds=0))
+except Unavailable:
+    gc.collect()
+cancel(publisher)
+"""
+
+
+def test_shop_with_warnings_as_errors_publishes_forks_consumes_and_exits(queue, cable, tmp_path):
+    unreachable = queue.file.rename(tmp_path / "unreachable.holdfast.json")
+    cable.unplug()
+    queue.write_file()
+    queue.put("a")
+    command = [sys.executable, "-W", "error", "-c", _STRICT_SHOP, queue.file, unreachable]
+    ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_SECONDS)
+    assert ran.returncode == 0, ran.stderr
+    assert "Warning" not in ran.stderr
+    assert "Traceback" not in ran.stderr
+    assert queue.left() == []
+    with queue.channel() as channel:
+        assert channel.queue_declare("orders", passive=True).method.message_count == 5
 
 
 _ABANDONED_LOOP = """

@@ -145,9 +145,9 @@ def test_broker_certificate_for_another_host_name_is_refused(broker: str, ca: Th
 def test_python_client_trusts_only_the_ca_in_its_url(broker, ca, another_ca):
     def connect(url):
         with closing(Broker(url, timeout_seconds=TIMEOUT_SECONDS)) as client:
-            return client.run(lambda channel: channel.is_open, deadline=0)
+            client.run(lambda *_: None, deadline=0)
 
-    assert connect(f"{broker}?heartbeat=30&cacertfile={quote(str(ca.file))}")
+    connect(f"{broker}?heartbeat=30&cacertfile={quote(str(ca.file))}")
     other_name = broker.replace(HOST, "127.0.0.1")
     for url in broker, f"{broker}?cacertfile={another_ca.file}", f"{other_name}?cacertfile={ca.file}":
         with pytest.raises(Unavailable, match="certificate verify failed"):

@@ -31,7 +31,7 @@ KEY = SigningKey(base64.b64encode(bytes([7]) * 32).decode())
 
 @pytest.fixture
 def options(tmp_path, monkeypatch):
-    monkeypatch.setattr("pika.BlockingConnection", lambda _: pytest.fail("it connects"))
+    monkeypatch.setattr("pika.Connection.__init__", lambda *_, **__: pytest.fail("it connects"))
     jwks = [
         {"kid": use, "use": use, "kty": "OKP", "crv": "X25519", "x": "C" + "A" * 42} for use in ("sig", "enc")
     ]

@@ -79,7 +79,7 @@ def api():
 @pytest.fixture
 def connect(api, tmp_path, monkeypatch):
     # So no backlog in the shop's queue can delay a request.
-    monkeypatch.setattr("pika.BlockingConnection", lambda _: pytest.fail("it connects to the broker"))
+    monkeypatch.setattr("pika.Connection.__init__", lambda *_, **__: pytest.fail("it connects to the broker"))
     public = base64.urlsafe_b64encode(base64.b64decode(KEY.public_key)).decode().rstrip("=")
     jwks = [{"kid": use, "use": use, "kty": "OKP", "crv": "X25519", "x": public} for use in ("sig", "enc")]
     (tmp_path / "keys.json").write_text(json.dumps({"keys": jwks}))
