@@ -1235,6 +1235,7 @@ CREATE TABLE public.api_check (
     passed_urls text[] DEFAULT '{}'::text[] NOT NULL,
     new_url_problem text,
     is_switched_off boolean DEFAULT false NOT NULL,
+    passed_at timestamp with time zone,
     CONSTRAINT api_check_only_one_check CHECK (only_one)
 );
 

@@ -14,6 +14,7 @@ from infra.postgres.engine import read_now
 from infra.postgres.polling import poll
 from infra.settings import ADDRESS_PARAMETER
 from infra.tls import http_target
+from workers.escrow.interruptions.api_decisions import CHECK_TIMEOUT
 from workers.escrow.interruptions.api_store import end_abandoned_check, record_check, record_missing_url
 from workers.recovery.high_water_store import find_last_checkpoint
 
@@ -27,7 +28,7 @@ _VERSION: Final = "/v1"
 _PATH: Final = "/v1/keys"
 # The API then asks its broker too. Release 0.12 ignores the parameter, so its API still passes.
 _QUERY: Final = b"ready=true"
-_TIMEOUT_SECONDS: Final = 5.0
+_TIMEOUT_SECONDS: Final = CHECK_TIMEOUT.total_seconds()
 _MAX_BYTES: Final = 1 << 20
 _PROBLEM_CHARACTERS: Final = 200
 

@@ -135,7 +135,7 @@ outages = Table(
 # What the relays' checks of the HTTP API have shown, in one row. A hold is released only if it came due
 # before `decided_until`, which is null while no relay checks. `outage_started_at` is set during an outage.
 # `passed_urls` has each address that has ever passed, and `new_url_problem` says why another one has not.
-# `is_switched_off` is set by a relay whose setting is empty.
+# `is_switched_off` is set by a relay whose setting is empty. The last successful check ended at `passed_at`.
 api_check = Table(
     "api_check",
     metadata,
@@ -147,6 +147,7 @@ api_check = Table(
     Column("passed_urls", ARRAY(Text), nullable=False, server_default=text("'{}'")),
     Column("new_url_problem", Text, nullable=True),
     Column("is_switched_off", Boolean, nullable=False, server_default=text("false")),
+    moment("passed_at", nullable=True),
     CheckConstraint("only_one", name="only_one"),
 )
 

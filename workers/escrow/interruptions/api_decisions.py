@@ -2,8 +2,8 @@
 Pure rules for the relays' checks of the HTTP API: an API that cannot be reached is an outage.
 
 A hold is released only once it is decided whether the API was down when the hold came due. Checks succeed
-until 12:00:00 and fail from then on. A hold that is due at 12:00:03 waits. If a check succeeds at 12:00:08,
-the hold is released. Otherwise an outage from 12:00:00 is recorded at 12:00:10, and grows until one succeeds.
+until 12:00:00 and fail from then on. A hold that is due at 12:00:01 waits. If a check that began before
+12:00:03 succeeds, the hold is released. Otherwise there is an outage from 12:00:00 to the next success.
 """
 
 from collections.abc import Collection
@@ -12,8 +12,10 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final
 
-# How long no check may succeed before that is an outage. A restart of the API is shorter.
-_GRACE: Final = timedelta(seconds=10)
+# How long checks may fail, while none succeeds, before that is an outage.
+_GRACE: Final = timedelta(seconds=3)
+# How long the API has to answer. A check that began within the grace may succeed that much later.
+CHECK_TIMEOUT: Final = timedelta(seconds=5)
 # After this long without any check, the last one says nothing about the API.
 CHECK_EXPIRY: Final = timedelta(seconds=30)
 
@@ -45,13 +47,19 @@ class ApiState:
     What the checks of all relays have shown, and the problem of the latest one.
 
     Before `decided_until` the API was available, or an outage is recorded. `outage_started_at` is set while
-    an outage lasts.
+    an outage lasts. `passed_at` is when the last successful check ended.
     """
 
     checked_at: datetime
     decided_until: datetime
     outage_started_at: datetime | None = None
     problem: str | None = None
+    passed_at: datetime | None = None
+
+    @property
+    def unconfirmed_since(self) -> datetime:
+        """Since when no check has shown the API to be available. It was while a slow answer was under way."""
+        return max(self.decided_until, self.passed_at or self.decided_until)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,11 +115,13 @@ def _continue(last: ApiState, check: ApiCheck) -> ApiVerdict:
     is_in_outage = last.outage_started_at is not None
 
     if check.problem is None:
-        state = ApiState(checked_at=now, decided_until=max(last.decided_until, check.started_at))
-        has_failed_too_long = last.problem is not None and check.started_at - last.decided_until > _GRACE
+        decided_until = max(last.decided_until, check.started_at)
+        state = ApiState(checked_at=now, decided_until=decided_until, passed_at=now)
+        failed_for = check.started_at - last.unconfirmed_since
+        has_failed_too_long = last.problem is not None and failed_for >= _GRACE
         return ApiVerdict(state, (outage,) if is_in_outage or has_failed_too_long else ())
 
-    if not is_in_outage and now - last.decided_until < _GRACE:
+    if not is_in_outage and now - last.unconfirmed_since < _GRACE + CHECK_TIMEOUT:
         return ApiVerdict(replace(last, checked_at=now, problem=check.problem))
 
     state = ApiState(

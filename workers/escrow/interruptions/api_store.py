@@ -80,7 +80,7 @@ def read_check_status(connection: Connection) -> tuple[CheckStatus, str | None]:
 def find_api_state(connection: Connection) -> ApiState | None:
     """Return what the checks have shown; None if no relay checks the API."""
     c = api_check.c
-    query = select(c.checked_at, c.decided_until, c.outage_started_at, c.problem).where(_IS_ON)
+    query = select(c.checked_at, c.decided_until, c.outage_started_at, c.problem, c.passed_at).where(_IS_ON)
     row = connection.execute(query).one_or_none()
     return None if row is None else ApiState(**row._asdict())
 

@@ -69,11 +69,31 @@ def test_due_hold_is_released_only_after_the_next_successful_api_check(story):
 
 
 def test_short_api_failure_delays_a_release_only_while_it_lasts(story):
-    story.check(-2)
-    story.check(-1, 6, problem="status 502")
-    assert story.state_at(6) == "held"
-    story.check(7)
-    assert story.state_at(7) == "released"
+    story.check(-1)
+    story.check(0, problem="status 502")
+    assert story.state_at(0) == "held"
+    story.check(1)
+    assert story.state_at(1) == "released"
+
+
+def test_dispute_that_is_retried_after_a_restart_of_eight_seconds_freezes_the_hold(story):
+    story.check(-10)
+    story.check(*range(-9, -1), problem="status 502")
+    story.check(-1, 1)
+    assert story.state_at(1) == "held"
+    story.go_to(25)
+    disputed(story.harness, story.shop, story.order)
+    assert story.state_at(1_000) == "frozen"
+
+
+def test_dispute_freezes_the_hold_although_the_api_answers_for_one_second_in_nine(story):
+    for second in range(-18, 18, 9):
+        story.check(second)
+        assert story.state_at(second) == "held"
+        story.check(second + 1, second + 8, problem="status 502")
+    story.check(18)
+    disputed(story.harness, story.shop, story.order)
+    assert story.state_at(1_000) == "frozen"
 
 
 def test_dispute_retried_just_after_an_api_outage_still_freezes_the_hold(story):
@@ -173,8 +193,8 @@ def test_hold_due_in_a_period_lost_in_a_restore_is_released_without_an_api_check
 
 def test_data_loss_dated_in_the_future_does_not_waive_the_api_check(story):
     story.lose_data(until_second=3_600)
-    story.check(-2)
-    story.check(-1, problem="status 502")
+    story.check(-1)
+    story.check(0, problem="status 502")
     assert story.state_at(0) == "held"
     story.check(1)
     assert story.state_at(1) == "released"

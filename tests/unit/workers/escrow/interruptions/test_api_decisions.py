@@ -36,16 +36,33 @@ def test_slow_successful_check_confirms_availability_only_until_its_start():
     assert evaluate([success(0, took=4)]) == (at(0), {})
 
 
-def test_nine_seconds_of_failure_are_not_yet_an_outage():
-    assert evaluate([success(0), failure(1), failure(9)]) == (at(0), {})
+def test_failure_stays_undecided_while_another_relays_check_may_still_pass():
+    assert evaluate([success(0), failure(1), failure(7)]) == (at(0), {})
 
 
-def test_a_success_within_ten_seconds_leaves_no_outage():
-    assert evaluate([success(0), failure(1), failure(9), success(10)]) == (at(10), {})
+def test_a_success_within_three_seconds_leaves_no_outage():
+    assert evaluate([success(0), failure(1), failure(2), success(2.9)]) == (at(2.9), {})
 
 
-def test_ten_seconds_of_failure_are_an_outage_from_the_last_success():
-    assert evaluate([success(0), failure(1), failure(10)]) == (at(10), {at(0): at(10)})
+def test_three_seconds_of_failure_are_an_outage_from_the_last_success():
+    assert evaluate([success(0), failure(1), failure(2), success(3)]) == (at(3), {at(0): at(3)})
+
+
+def test_lasting_failure_is_recorded_after_eight_seconds():
+    assert evaluate([success(0), failure(1), failure(8)]) == (at(8), {at(0): at(8)})
+
+
+def test_api_that_answers_for_one_second_in_nine_is_down_throughout():
+    checks = [failure(second) if second % 9 else success(second) for second in range(19)]
+    assert evaluate(checks) == (at(18), {at(0): at(9), at(9): at(18)})
+
+
+@pytest.mark.parametrize("failing_relays", [0, 1])
+def test_slow_answers_are_no_outage(failing_relays):
+    slow = [success(second, took=4.9) for second in range(0, 60, 6)]
+    failed = [failure(second) for second in range(5, 59)] * failing_relays
+    checks = sorted([*slow, *failed], key=lambda check: check.ended_at)
+    assert evaluate(checks) == (at(54), {})
 
 
 def test_consecutive_failed_checks_form_one_outage_that_ends_at_the_next_success():
@@ -87,11 +104,11 @@ def test_outage_after_a_quick_failover_starts_where_the_data_loss_ends():
 
 @pytest.mark.parametrize(
     ("next_check", "outage_end"),
-    [(success(25), 25), (success(60), 8), (failure(60), 8), (success(6), 8)],
+    [(success(25), 25), (success(60), 2), (failure(60), 2), (success(1), 2)],
     ids=["relay restarts", "reboot", "reboot without the API", "clock steps back"],
 )
 def test_short_failure_becomes_an_outage_if_the_checks_are_interrupted(next_check, outage_end):
-    _, outages = evaluate([success(0), failure(1), failure(8), next_check])
+    _, outages = evaluate([success(0), failure(1), failure(2), next_check])
     assert outages == {at(0): at(outage_end)}
 
 
