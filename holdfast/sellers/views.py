@@ -29,6 +29,7 @@ from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
 from schemas.reasons import Reason
+from workers.ordering.outage_store import find_outage_waits
 from workers.payout.gate.decisions import TransferStage
 from workers.payout.identity.destinations.decisions import CLOSED_ACCOUNT_CODES
 from workers.payout.identity.destinations.store import list_destination_statuses
@@ -199,6 +200,7 @@ def _describe_passkey(visit: Visit) -> Document | None:
 
 
 def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Document]:
+    outages = find_outage_waits(visit.connection)
     for account in list_destination_statuses(visit.connection, visit.link.shop_id, visit.link.seller_id):
         until = cooling_off_until(
             enrolled_at=enrolment.enrolled_at,
@@ -206,6 +208,7 @@ def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Doc
             destination_added_at=account.added_at,
             money_waited=enrolment.money_waited,
             cooling_off=visit.cooling_off,
+            outages=outages,
         )
         yield {
             "id": account.destination_id,

@@ -318,6 +318,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "chain_progress": "r",
         # A withdrawal that was undecided then waits for its seller's releases.
         **dict.fromkeys(("high_water_marks", "interruptions"), "r"),
+        # A cooling-off ends only once it is known whether the API was down.
+        "api_check": "r",
     },
     # Reads the books, and writes only the requests it received and their answers.
     "query": {

@@ -23,6 +23,7 @@ from workers.messages import (
 )
 from workers.ordering.decisions import Prerequisite, balance_subject, order_subject, seller_subject
 from workers.ordering.handlers import CommandDeferrer, defer_commands
+from workers.ordering.outage_store import find_decided_until, find_outage_waits
 from workers.ordering.replay_store import is_replay_open
 from workers.ordering.store import find_charged_back_sellers
 from workers.payout import earlier_events_store as store
@@ -162,22 +163,33 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
 
 
 def defer_resumptions(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
-    """Defer withdrawals whose cooling-off is over until the events that arrived during it are booked."""
+    """
+    Defer withdrawals whose cooling-off is over until the events that arrived during it are booked.
+
+    Like a hold, such a withdrawal also waits until it is known whether the API was down at its end.
+    """
     due = store.find_due_withdrawals(work.connection, payout_ids, now=work.now)
-    payouts = {
-        withdrawal.payout_id: _Payout(withdrawal.shop_id, withdrawal.seller_id, withdrawal.since)
-        for withdrawal in due
-    }
+    if not due:
+        return set()
+    api_decided_until = find_decided_until(work.connection)
+    outages = find_outage_waits(work.connection)
     # The replay may yet bring a password change that sends one to review. No payout leaves meanwhile.
-    if payouts and is_replay_open(work.connection) and may_have_lost_data(work.connection):
-        work.command_for_each(
-            PAYOUT_BANK,
-            sorted(payouts),
-            lambda ids: ResumeWithdrawal(payout_ids=ids),
-            delay_ms=_LOOK_AGAIN_MS,
-        )
-        return set(payouts)
-    return _await_sellers(work, payouts, ResumeWithdrawal)
+    awaits_replay = is_replay_open(work.connection) and may_have_lost_data(work.connection)
+    payouts: dict[UUID, _Payout] = {}
+    later: list[UUID] = []
+    for withdrawal in due:
+        ends_at = withdrawal.pending_until and outages.extend(withdrawal.pending_until)
+        if ends_at and ends_at > work.now:
+            continue
+        if awaits_replay or (ends_at and api_decided_until and api_decided_until <= ends_at):
+            later.append(withdrawal.payout_id)
+        else:
+            since = ends_at or withdrawal.requested_at
+            payouts[withdrawal.payout_id] = _Payout(withdrawal.shop_id, withdrawal.seller_id, since)
+    work.command_for_each(
+        PAYOUT_BANK, sorted(later), lambda ids: ResumeWithdrawal(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS
+    )
+    return _await_sellers(work, payouts, ResumeWithdrawal).union(later)
 
 
 def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:

@@ -121,18 +121,28 @@ class AllowedPayout(NamedTuple):
     since: datetime
 
 
+class DueWithdrawal(NamedTuple):
+    """A pending withdrawal whose cooling-off, if it has one, is over but for outages."""
+
+    payout_id: UUID
+    shop_id: ShopId
+    seller_id: SellerId
+    requested_at: datetime
+    pending_until: datetime | None
+
+
 def find_due_withdrawals(
     connection: Connection, payout_ids: Iterable[UUID], *, now: datetime
-) -> list[AllowedPayout]:
+) -> list[DueWithdrawal]:
     rows = connection.execute(
         text("""
-            SELECT payout_id, shop_id, seller_id, coalesce(pending_until, requested_at) AS since
+            SELECT payout_id, shop_id, seller_id, requested_at, pending_until
             FROM withdrawals WHERE payout_id = ANY(CAST(:ids AS uuid[])) AND state = 'pending'
               AND coalesce(pending_until, requested_at) <= :now
         """),
         {"ids": uuid_array(payout_ids), "now": now},
     )
-    return [AllowedPayout(**row._asdict()) for row in rows]
+    return [DueWithdrawal(**row._asdict()) for row in rows]
 
 
 class UndecidedRun(NamedTuple):

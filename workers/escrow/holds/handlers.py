@@ -56,11 +56,11 @@ from workers.escrow.holds.release_conditions import (
     last_allowed_at,
 )
 from workers.escrow.holds.resume import set_timer, set_timers
-from workers.escrow.interruptions.api_store import find_decided_until
 from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks, UpdateCases
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
 from workers.ordering.lost_decision_store import find_withheld_orders
+from workers.ordering.outage_store import find_decided_until
 from workers.ordering.replay_store import ReplayPosition, find_replay_position
 from workers.runtime.actors import batch_actor
 

@@ -19,12 +19,9 @@ from workers.escrow.interruptions.api_decisions import (
     may_delay_releases,
 )
 from workers.escrow.interruptions.store import record_outage
+from workers.ordering.outage_store import LOST_UNTIL_SQL
 
 _IS_ON: Final = api_check.c.decided_until.is_not(None)
-# Here and below, a time in the future is from a clock that was ahead.
-_LOST_UNTIL: Final = """
-    SELECT max(forgotten_until) FROM forgotten WHERE state <> 'ended' AND forgotten_until <= clock_timestamp()
-"""
 CHECK_STATUS_SQL: Final = f"""
     SELECT CASE WHEN decided_until IS NOT NULL THEN '{CheckStatus.ON}'
                 WHEN new_url_problem IS NOT NULL THEN '{CheckStatus.NEVER_PASSED}'
@@ -49,7 +46,7 @@ def record_check(
         connection.execute(update(api_check).values(passed_urls=[*passed_urls, url]))
     now = read_now(connection)
     verdict = evaluate_check(
-        last, ApiCheck(min(started_at, now), now, problem), lost_until=connection.scalar(text(_LOST_UNTIL))
+        last, ApiCheck(min(started_at, now), now, problem), lost_until=connection.scalar(text(LOST_UNTIL_SQL))
     )
     for outage in verdict.outages:
         record_outage(connection, outage.started_at, outage.ended_at)
@@ -83,24 +80,6 @@ def find_api_state(connection: Connection) -> ApiState | None:
     query = select(c.checked_at, c.decided_until, c.outage_started_at, c.problem, c.passed_at).where(_IS_ON)
     row = connection.execute(query).one_or_none()
     return None if row is None else ApiState(**row._asdict())
-
-
-def find_decided_until(connection: Connection) -> datetime | None:
-    """
-    Return the time before which a hold must have come due to be released; None if no relay checks the API.
-
-    Read it before the holds, so that they show the outage that was recorded with it. The holds of a period
-    that a restore has lost do not wait for a check.
-    """
-    decided_until: datetime | None = connection.scalar(
-        text(f"""
-            SELECT greatest(
-                CASE WHEN decided_until <= clock_timestamp() THEN decided_until ELSE to_timestamp(0) END,
-                ({_LOST_UNTIL}))
-            FROM api_check WHERE decided_until IS NOT NULL
-        """)
-    )
-    return decided_until
 
 
 def end_abandoned_check(connection: Connection) -> bool:

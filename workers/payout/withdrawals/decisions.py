@@ -8,6 +8,7 @@ from typing import Final, assert_never
 from uuid import UUID
 
 from ledger.names import is_same_person
+from ledger.outage_waits import OutageWaits
 from ledger.states import Freeze, RecoveryState
 from schemas.reasons import Reason
 from workers.payout.withdrawals.terms import Conditions
@@ -101,15 +102,16 @@ def cooling_off_until(
     destination_added_at: datetime,
     money_waited: bool,
     cooling_off: timedelta,
+    outages: OutageWaits,
 ) -> datetime | None:
     """
     Return when the cooling-off after the latest change ends, or None if none applies.
 
     A first enrolment counts as a change if money was already held for the seller, because enrolling gives
-    control of that money.
+    control of that money. An outage prolongs it, because the seller could not object meanwhile.
     """
     last = max(password_changed_at, destination_added_at)
-    return last + cooling_off if money_waited or last > enrolled_at else None
+    return outages.extend(last + cooling_off) if money_waited or last > enrolled_at else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -295,11 +295,12 @@ def resume_withdrawals(transactions: Transactions, commands: Sequence[ResumeWith
             match decision:
                 case Reserve():
                     ready.append(pending.withdrawal)
-                case WaitUntil() if pending.awaits_unfreezing:
-                    store.mark_reviewed(work.connection, pending.withdrawal.payout_id)
-                    emit_cooling_off(work, pending.withdrawal, decision)
-                case WaitUntil():
-                    set_timer(work, pending.withdrawal, decision)
+                case WaitUntil(until):
+                    store.mark_cooling_off(work.connection, pending.withdrawal.payout_id, until)
+                    if pending.awaits_unfreezing:
+                        emit_cooling_off(work, pending.withdrawal, decision)
+                    else:
+                        set_timer(work, pending.withdrawal, decision)
                 case AwaitReview():
                     pass
         needed = {

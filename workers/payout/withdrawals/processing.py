@@ -28,6 +28,7 @@ from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.business_keys import SellerKey, ShopCurrency
 from workers.messages import ResumeWithdrawal, SubmitTransfer
+from workers.ordering.outage_store import find_outage_waits
 from workers.ordering.replay_store import find_replay_position
 from workers.payout.earlier_events import retry_attempts, retry_runs
 from workers.payout.identity.destinations import store as seller_store
@@ -222,6 +223,7 @@ def decide_withdrawals(
     mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
     refused = _find_refused(work, vault, checked, changes)
     impacts = recovery_store.find_impacts(work.connection, [withdrawal.payout_id for withdrawal in checked])
+    outages = find_outage_waits(work.connection)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Decision] = {}
     for withdrawal in withdrawals:
@@ -238,7 +240,7 @@ def decide_withdrawals(
             amount_minor=withdrawal.amount_minor,
             available_minor=balances.get(key, 0),
             over_limit=_find_exceeded(spending, used_by_shops, withdrawal),
-            cooling_until=changed.cooling_until(timedelta(seconds=cooling_off_seconds)),
+            cooling_until=changed.cooling_until(timedelta(seconds=cooling_off_seconds), outages),
             now=work.certain_now,
             freeze=frozen.get(withdrawal.seller),
             conditions=terms,
@@ -320,7 +322,7 @@ def resume_approved(work: UnitOfWork, approved: Iterable[store.PendingWithdrawal
     ready: list[store.Withdrawal] = []
     for pending in approved:
         if pending.until is not None and work.certain_now < pending.until:
-            store.mark_reviewed(work.connection, pending.withdrawal.payout_id)
+            store.mark_cooling_off(work.connection, pending.withdrawal.payout_id, pending.until)
             emit_cooling_off(work, pending.withdrawal, WaitUntil(pending.until))
         else:
             ready.append(pending.withdrawal)

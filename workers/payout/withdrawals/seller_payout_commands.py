@@ -26,6 +26,7 @@ from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
 from schemas.outgoing import SellerPayoutProposed
 from workers.business_keys import SellerKey
+from workers.ordering.outage_store import find_outage_waits
 from workers.payout.identity.destinations.store import (
     DestinationKey,
     find_destinations,
@@ -398,12 +399,13 @@ def approve_seller_payout(
     }
     locked = lock_available(work.connection, keys.values())
     available = deduct_holdbacks(work.connection, locked, now=work.certain_now)
+    outages = find_outage_waits(work.connection)
     paid: dict[UUID, Proposed] = {}
     objections: list[str] = []
     for payout_id, payout in proposed.items():
         available_minor = available.get(keys[payout.currency], 0)
         objection = find_objection(
-            payout,
+            replace(payout, not_before=outages.extend(payout.not_before)),
             destination_id=payee.destination_id,
             by=by,
             now=work.certain_now,
@@ -507,7 +509,7 @@ def _require_cooled_off(work: UnitOfWork, payee: Payee, cooling_off: timedelta) 
             f"seller {payee.seller_id} has no destination {payee.destination_id}: see `holdfast seller show`,"
             " or register one with `holdfast seller destination add`"
         )
-    until = changes.cooling_until(cooling_off)
+    until = changes.cooling_until(cooling_off, find_outage_waits(work.connection))
     if until is not None and work.certain_now < until:
         raise CommandFailed(
             f"destination {payee.destination_id} is in its cooling-off period until"

@@ -20,10 +20,12 @@ from infra.postgres.tables import (
     withdrawals,
 )
 from ledger.ids import SellerId, ShopId, new_id
+from ledger.outage_waits import OutageWaits
 from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.business_keys import SellerKey, StoredRequest
+from workers.ordering.outage_store import find_outage_waits
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.identity.destinations.store import DestinationKey
@@ -221,13 +223,14 @@ class Changes:
     has_refusals: bool
     is_new_after_reset: bool
 
-    def cooling_until(self, cooling_off: timedelta) -> datetime | None:
+    def cooling_until(self, cooling_off: timedelta, outages: OutageWaits) -> datetime | None:
         return cooling_off_until(
             enrolled_at=self.enrolled_at,
             password_changed_at=self.password_changed_at,
             destination_added_at=self.destination_added_at,
             money_waited=self.money_waited,
             cooling_off=cooling_off,
+            outages=outages,
         )
 
 
@@ -382,11 +385,10 @@ def mark_in_review(connection: Connection, payout_ids: Sequence[UUID], cause: st
     )
 
 
-def mark_reviewed(connection: Connection, payout_id: UUID) -> None:
-    """Mark a locked withdrawal as waiting only for its cooling-off."""
-    connection.execute(
-        update(withdrawals).filter_by(payout_id=payout_id).values(pending_reason="cooling_off")
-    )
+def mark_cooling_off(connection: Connection, payout_id: UUID, until: datetime) -> None:
+    """Mark a locked withdrawal as waiting only for its cooling-off, which an outage may have prolonged."""
+    statement = update(withdrawals).filter_by(payout_id=payout_id)
+    connection.execute(statement.values(pending_reason="cooling_off", pending_until=until))
 
 
 @dataclass(frozen=True, slots=True)
@@ -434,12 +436,13 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
             WHERE w.state = 'pending' AND w.payout_id = ANY(CAST(:ids AS uuid[])) ORDER BY w.payout_id
         """),
         {"ids": ids},
-    )
+    ).all()
+    outages = find_outage_waits(connection) if any(row.pending_until for row in rows) else OutageWaits()
     return [
         PendingWithdrawal(
             withdrawal=_withdrawal_of(row),
             reason=Reason(row.pending_reason),
-            until=row.pending_until,
+            until=row.pending_until and outages.extend(row.pending_until),
             proposal=Proposal(ReviewVerdict(row.verdict), row.proposed_by) if row.verdict else None,
             awaits_unfreezing=row.awaits_unfreezing,
         )

@@ -9,6 +9,7 @@ from sqlalchemy import Connection, text
 
 from ledger.ids import SellerId, ShopId
 from ledger.states import ShopState, Verification
+from workers.ordering.outage_store import find_outage_waits
 from workers.payout.identity.destinations.store import list_destination_statuses
 from workers.payout.identity.passwords.decisions import is_locked
 from workers.payout.identity.verification.store import find_verification
@@ -54,6 +55,7 @@ def read_seller_status(
     """Return the status of any seller id in a shop that exists."""
     seller = connection.execute(_SELLER, {"shop": shop_id, "seller": seller_id}).one()
     is_enrolled = seller.enrolled_at is not None
+    outages = find_outage_waits(connection)
     accounts = []
     for destination in list_destination_statuses(connection, shop_id, seller_id) if is_enrolled else ():
         until = cooling_off_until(
@@ -62,6 +64,7 @@ def read_seller_status(
             destination_added_at=destination.added_at,
             money_waited=seller.money_waited,
             cooling_off=cooling_off,
+            outages=outages,
         )
         accounts.append(
             Account(

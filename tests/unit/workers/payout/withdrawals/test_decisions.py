@@ -7,6 +7,7 @@ from uuid import UUID
 
 import pytest
 
+from ledger.outage_waits import OutageWaits
 from ledger.states import Freeze, RecoveryState
 from schemas.reasons import Reason
 from workers.payout.withdrawals.decisions import (
@@ -129,6 +130,7 @@ def test_cooling_off_starts_at_the_latest_change_after_the_first_enrolment() -> 
             destination_added_at=NOON + destination,
             money_waited=waited,
             cooling_off=day,
+            outages=OutageWaits(),
         )
 
     none = timedelta(0)
