@@ -69,8 +69,10 @@ clean: ## stop everything and delete .local/ with all its data
 	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast down --everything; fi
 	rm -rf .local
 
-distclean: clean ## as `clean`, and delete the packages that were unpacked without root
-	@python3 -m holdfast.sandbox.programs forget
+distclean: ## as `clean`, and delete the packages that were unpacked without root
+	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast down --everything; fi
+	@python=$$(tools/python.sh) && "$$python" -m holdfast.sandbox.programs forget
+	rm -rf .local
 
 ##@ Work on a change
 
@@ -152,7 +154,7 @@ test-guides: ## run the examples in PHP, Java and Go against a whole system; ins
 	@$(set_up) guides
 	$(bin)/pytest --suite guides
 
-test-upgrade: ## manual: upgrade 0.12.0 with unfinished work and roll it back; stop and upgrade 0.4.0 and 0.11.0
+test-upgrade: ## manual: upgrade 0.13.0 with unfinished work and roll it back; stop and upgrade 0.4.0 and 0.12.0
 	@$(set_up) dev
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 

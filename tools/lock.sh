@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 options=("$@")
 tools=.local/lock-tools
-[ -x "$tools/bin/python" ] || python3 -m venv "$tools"
+[ -x "$tools/bin/python" ] || "$(tools/python.sh)" -m venv "$tools"
 "$tools/bin/python" -m pip install --quiet --upgrade uv
 
 pin() {

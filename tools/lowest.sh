@@ -6,13 +6,14 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 tools=.local/lock-tools
 venv=.local/lowest
+python=$(tools/python.sh)
 if [ ! -x "$tools/bin/uv" ]; then
-    python3 -m venv "$tools"
+    "$python" -m venv "$tools"
     "$tools/bin/python" -m pip install --quiet uv
 fi
 uv=$tools/bin/uv
 
-"$uv" venv --quiet --clear --python python3 "$venv"
+"$uv" venv --quiet --clear --python "$python" "$venv"
 "$uv" pip compile --quiet --python "$venv" --resolution lowest-direct --no-deps --no-header --no-annotate \
     --output-file "$venv/lowest.txt" pyproject.toml
 "$uv" pip install --quiet --python "$venv" --constraints "$venv/lowest.txt" --editable '.[dev]' --editable clients/python

@@ -92,4 +92,4 @@ for system in "${systems[@]}"; do
     run_system "$system" >"$folder/${system/:/-}.log" 2>&1 &
 done
 wait || true
-python3 -m tools.matrix_table "$folder" "${systems[@]}"
+"$(tools/python.sh)" -m tools.matrix_table "$folder" "${systems[@]}"

@@ -14,8 +14,8 @@
 #
 # Servers: those that a URL names, else those that are installed, else Debian's packages, as root installed
 # and otherwise unpacked into a folder of the user's (unpack.sh). Without apt, or if its packages are too old,
-# they come from conda-forge. Python packages go into .local/venv, pinned by hash. Nothing else outside the
-# checkout changes: no server is started or configured.
+# they come from conda-forge, and so does a missing Python (python.sh). Python packages go into .local/venv,
+# pinned by hash. Nothing else outside the checkout changes: no server is started or configured.
 #
 # Whatever runs without apt must work with bash 3.2 and BSD's tools, as on macOS.
 set -eo pipefail
@@ -55,23 +55,10 @@ fail() { printf 'setup: %s\n' "$*" >&2; exit 1; }
 # The lock belongs to the open file, so it outlasts the program that takes it.
 lock_descriptor() {
     if command -v flock >/dev/null; then flock "$1"; return; fi
-    "${python:-python3}" -c "import fcntl; fcntl.flock($1, fcntl.LOCK_EX)" || fail "install Python 3.14 or newer"
+    "${python:-$("$checkout/tools/python.sh")}" -c "import fcntl; fcntl.flock($1, fcntl.LOCK_EX)"
 }
 
 # ---------------------------------------------------------------------------- what is missing
-
-can_make_venvs() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; }
-
-find_python() {
-    local name path
-    for name in "python$(cat "$checkout/.python-version")" python3 python3.15; do
-        path=$(command -v "$name") || continue
-        if can_make_venvs "$path"; then printf '%s\n' "$path"; return; fi
-    done
-    # Another Python may hide Debian's own on PATH.
-    if [ -x /usr/bin/python3 ] && can_make_venvs /usr/bin/python3; then printf '/usr/bin/python3\n'; return; fi
-    return 1
-}
 
 has_alert_tests() { command -v promtool && command -v prometheus; } >/dev/null
 has_pooler() { command -v pgbouncer; } >/dev/null
@@ -82,9 +69,15 @@ has_go() { command -v go && [ -d /usr/share/gocode/src/github.com/rabbitmq/amqp0
 has_java() { command -v java && [ -e /usr/share/java/amqp-client.jar ] && [ -e /usr/share/java/jackson-databind.jar ]; } >/dev/null
 
 # Lists the missing servers (`broker`, `database`), using the same code that starts them.
-programs() { (cd "$checkout" && PYTHONDONTWRITEBYTECODE=1 "${python:-$venv/bin/python}" -m holdfast.sandbox.programs "$@"); }
+programs() { (cd "$checkout" && PYTHONDONTWRITEBYTECODE=1 "$python" -m holdfast.sandbox.programs "$@"); }
 
-needs_venv() { ! "$venv/bin/python" -c 'import pip, sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; }
+needs_venv() {
+    local version
+    version=$(cat "$checkout/.python-version")
+    # After a checkout is moved or copied, the venv's scripts still refer to the old path.
+    if [ -e "$stamp" ] && ! grep -qsx "folder $checkout" "$stamp"; then return 0; fi
+    ! "$venv/bin/python" -c "import pip, sys; sys.exit(sys.version_info < (${version/./, }))" 2>/dev/null
+}
 
 # ---------------------------------------------------------------------------- Debian packages
 
@@ -174,8 +167,6 @@ is_installed() { grep -qsx "$1 $(fingerprint "$1")" "$stamp"; }
 
 install_python_packages() {
     local lock=$1 from=$SECONDS
-    # After a checkout is moved or copied, the venv's scripts still refer to the old path.
-    if [ -e "$stamp" ] && ! grep -qsx "folder $checkout" "$stamp"; then rm -rf "$venv"; fi
     if needs_venv; then rm -rf "$venv" && "$python" -m venv "$venv"; fi
     rm -f "$stamp"
     local log=$local_folder/log/python-packages.log
@@ -257,11 +248,12 @@ fi
 
 mkdir -p "$local_folder"
 need_room "$local_folder" 100
-python=$(find_python) || python=''
 # A second run waits for the first and then finds everything done.
 exec 9<"$local_folder"
 lock_descriptor 9
 rm -f "$local_folder/log/packages.log" "$local_folder/log/unpacking.log"
+python=$venv/bin/python
+if needs_venv; then python=$("$checkout/tools/python.sh"); fi
 
 install_or_fail() {
     local from=$SECONDS
@@ -288,27 +280,6 @@ unpack_or_fail() {
     fi
     say "Debian packages unpacked ($((SECONDS - from)) s)"
 }
-
-# Prints one message that lists every version on this system that is too old, including its packages.
-too_old() {
-    local found=() name package oldest version
-    if [ -z "$python" ]; then found+=("Python $(python3 -c 'import platform; print(platform.python_version())' 2>/dev/null || echo none) (3.14 is the oldest that works)"); fi
-    while read -r name package oldest; do
-        version=$(apt-cache policy "$package" 2>/dev/null | sed -n 's/^ *Candidate: //p')
-        if [ -n "$version" ] && [ "$version" != '(none)' ] && dpkg --compare-versions "$version" lt "$oldest"; then
-            found+=("$name ${version%%[-+]*} ($oldest)")
-        fi
-    done <<<$'PostgreSQL postgresql 15\nRabbitMQ rabbitmq-server 3.10'
-    if [ ${#found[@]} -gt 0 ]; then
-        printf '%s' "too old on this system: ${found[0]}"
-        printf ', %s' "${found[@]:1}"
-        printf '\n'
-    fi
-}
-
-if needs_venv && [ -z "$python" ]; then
-    fail "no Python 3.14 or newer that can make virtual environments: install one (see docs/reference/systems.md), and set HOLDFAST_BROKER_URL and HOLDFAST_DATABASE_URL where servers are too old. $(too_old)"
-fi
 
 wanted=()
 if [ "$purpose" != checks ] && [ "$purpose" != pages ]; then

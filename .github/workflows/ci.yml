@@ -15,7 +15,7 @@ jobs:
     # Set-up installs Debian's packages as root. The tests need an init that reaps the servers which they kill,
     # and keep those servers' data in /dev/shm.
     container:
-      image: python:3.14-slim-bookworm
+      image: python:3.15-slim-bookworm
       options: --init --shm-size 8g
     steps:
       - name: Install what the checkout and set-up need

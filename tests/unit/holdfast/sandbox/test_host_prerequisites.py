@@ -246,8 +246,9 @@ def test_make_check_unpacks_prometheus_even_as_root(tmp_path):
         "tools/setup.sh": (CHECKOUT / "tools/setup.sh").read_text(),
         "holdfast/__init__.py": "",
         "holdfast/sandbox/programs.py": f"print({str(tmp_path / 'debian')!r})",
-        ".local/venv/bin/python": "#!/bin/sh\n",
-        ".local/venv/holdfast-installed": "requirements/dev.lock \n",
+        ".python-version": "3.15",
+        ".local/venv/bin/python": f'#!/bin/sh\n[ "$1" != -m ] || exec {sys.executable} "$@"\n',
+        ".local/venv/holdfast-installed": f"folder {tmp_path}\nrequirements/dev.lock \n",
         "machine.sh": ROOT_WITHOUT_PROMETHEUS,
     }.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
