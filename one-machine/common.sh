@@ -339,34 +339,15 @@ clone_commit() {
     in_clone rev-parse HEAD
 }
 
-# python_for COMMIT: prints the first Python that this commit accepts, and that an account without rights can run.
-python_for() {
-    local oldest name
-    oldest=$(in_clone show "$1:pyproject.toml" | sed -n 's/^requires-python = ">=\(.*\)"$/\1/p')
-    for name in /usr/bin/python3 /usr/{,local/}bin/python3.{15,14}; do
-        if runuser -u nobody -- "$name" -I -c "import sys; sys.exit(sys.version_info < (${oldest/./, }))" 2>/dev/null; then
-            echo "$name"
-            return
-        fi
-    done
-    return 1
-}
-
-require_python() {
-    python_for "$1" > /dev/null ||
-        fail "this machine has no Python that is new enough for commit $1, and that every account can run." \
-            "Install one as docs/reference/systems.md says, and run $verb again."
-}
-
 # install_release COMMIT VENV: installs that commit of the clone. Never give it an environment that is in use.
 install_release() {
-    local build_dir=$progress_root/build
+    local build_dir=$progress_root/build python
     local pip=(limited 3600 "$2/bin/pip" install --quiet --disable-pip-version-check)
-    require_python "$1"
+    python=$(provide_python "$1")
     rm -rf $build_dir
     install -d -m 700 $progress_root $build_dir
     in_clone archive "$1" | tar --extract --directory $build_dir
-    "$(python_for "$1")" -m venv --clear "$2"
+    "$python" -m venv --clear "$2"
     "${pip[@]}" --require-hashes -r $build_dir/requirements/production.lock
     "${pip[@]}" $build_dir $build_dir/clients/python
     rm -rf $build_dir

@@ -34,6 +34,7 @@ main() {
         require_own_storage
     else
         require_backup
+        is_done release || require_python_for_backup
         # Before the question, whose answer can delete the marker of a machine that still runs.
         owns_storage || require_quiet_storage
         ask_about_storage
@@ -116,6 +117,17 @@ require_backup() {
     [ -w "$storage" ] || fail "root cannot write to $storage, which becomes this machine's backup. Mount it writable."
     require_system_of_backup
 }
+
+# The backup's commit is encrypted, so this goes by its release. `install_backup_release` checks the commit itself.
+require_python_for_backup() {
+    local commit
+    commit=$(commit_of_backup_release)
+    in_clone cat-file -e "$commit^{commit}" 2>/dev/null || commit=HEAD
+    require_python "$commit"
+}
+
+# Prints nothing for an unknown release.
+commit_of_backup_release() { commit_of "$(limited 60 sed 's/^holdfast //' "$storage/release" 2>/dev/null)"; }
 
 ask_about_storage() {
     local last_write answer
@@ -200,14 +212,14 @@ unpack_secrets() {
 }
 
 install_backup_release() {
-    local release commit
+    local commit
     if [ -e "$commit_file" ]; then
         commit=$(cat "$commit_file")
     else
         # The backup of a machine that was set up by hand names only a release.
-        release=$(cat "$storage/release")
-        commit=$(commit_of "${release#holdfast }")
-        [ -n "$commit" ] || fail "$script_dir/releases.txt names no commit for $release. Check out the newest release in $source_dir."
+        commit=$(commit_of_backup_release)
+        [ -n "$commit" ] ||
+            fail "$script_dir/releases.txt names no commit for $(cat "$storage/release"). Check out the newest release in $source_dir."
     fi
     commit=$(in_clone rev-parse --verify --quiet "$commit^{commit}") ||
         fail "$source_dir lacks the commit that made the backup. Fetch the whole history of the repository that the old machine used." \

@@ -12,7 +12,7 @@
 units_dir=/etc/systemd/system
 previous_dir=/opt/holdfast/previous
 # The only release whose processes may run beside this commit's.
-previous_release=0.12.0
+previous_release=0.13.0
 environment_mib=2048
 ready_seconds=300
 # The backup's units have time limits of their own, of up to 20 hours.
@@ -118,7 +118,7 @@ refuse_old_database() {
     previous_commit=$(commit_of $previous_release)
     fail "this machine's database was never finalized by release $previous_release, so nothing was changed." \
         "Run \`git -C $source_dir checkout $previous_commit\`, then upgrade and finalize; if that release already runs, only finalize." \
-        "Then return to this commit, and run upgrade again. See docs/operate/upgrade.md#one-machine-before-0120."
+        "Then return to this commit, and run upgrade again. See docs/operate/upgrade.md#one-machine-before-0130."
 }
 
 # A restore installs the recorded commit, which must know every migration that the database has had.

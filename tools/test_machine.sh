@@ -2,9 +2,9 @@
 # Makes a Debian root for `make test-systemd`, `test-one-machine`, `test-compose` and `test-kubernetes`:
 # tools/test_machine.sh FOLDER 12|13
 #
-# It has systemd, the packages of docs/operate/one-machine.md, and the wheels of Holdfast's dependencies in /wheels,
-# because the booted machine has no network. Debian 12 also has Docker. Nothing of Holdfast is installed. Needs root,
-# debootstrap and micromamba.
+# It has systemd, the packages of docs/operate/one-machine.md, the wheels of Holdfast's dependencies in /wheels, and
+# conda-forge's Pythons in /conda-packages, because the booted machine has no network. Debian 12 also has Docker.
+# Nothing of Holdfast is installed. Needs root, debootstrap and micromamba.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 root=$(realpath -m "${1:?usage: tools/test_machine.sh FOLDER 12|13}")
@@ -46,9 +46,14 @@ fi
 
 if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp -s tools/test_machine.sh "$root/made-by"; then
     install -m 644 requirements/production.lock "$root/tmp/"
-    # The tests upgrade from releases 0.10.0 and 0.12.0, which run on Debian's own Python.
+    # The tests upgrade from releases 0.10.1 and 0.12.0, which run on Debian's own Python, and from 0.13.0 on 3.14.
     for commit in 949f66c3 e79a9680; do git show "$commit:requirements/production.lock" > "$root/tmp/earlier-$commit.lock"; done
-    tools/add_python.sh "$root" 3.15
+    git show 9018cf13:requirements/production.lock > "$root/tmp/previous.lock"
+    # The last one stays installed.
+    for version in 3.14 3.15; do CONDA_PKGS_DIRS=$root/conda-packages tools/add_python.sh "$root" $version; done
+    rm "$root/usr/local/bin/python3.14"
+    install "$(command -v micromamba)" "$root/usr/local/bin/"
+    printf 'offline: true\npkgs_dirs: [/conda-packages]\n' > "$root/root/.condarc"
     inside "
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
@@ -60,12 +65,13 @@ if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp
         systemctl disable prometheus prometheus-alertmanager rabbitmq-server postgresql caddy ssh $container_units
         /usr/local/bin/python3.15 -m venv /tmp/venv
         /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
+        /tmp/venv/bin/pip download --quiet --require-hashes --no-deps --python-version 3.14 -r /tmp/previous.lock --dest /wheels
         /tmp/venv/bin/pip download --quiet hatchling --dest /wheels
         python3 -m venv --clear /tmp/venv
         for lock in /tmp/earlier-*.lock; do
             /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r \$lock --dest /wheels
         done
-        rm -r /tmp/venv /tmp/earlier-*.lock
+        rm -r /tmp/venv /tmp/earlier-*.lock /tmp/previous.lock
         mv /tmp/production.lock /wheels/"
     cp tools/test_machine.sh "$root/made-by"
 fi

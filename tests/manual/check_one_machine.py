@@ -154,6 +154,7 @@ def check_refusals_of_install(shell):
         "example's holder": edited(_PROFILE, "s/Acme Market/Lantern Marketplace/"),
         "example's BIC": edited(_PROFILE, "s/COLSDE33XXX/BYLADEM1001/"),
         "nothing is mounted": "umount /mnt/backup",
+        "needs micromamba": "mount -t tmpfs none /usr/local/bin",
         "storage belongs to another": "mount -t tmpfs none /mnt/backup; touch /mnt/backup/owner",
         "data in PostgreSQL": "cd /var/lib/postgresql/17/main; mount -t tmpfs none base; mkdir base/16384",
     }

@@ -15,11 +15,13 @@ from tests.manual.check_one_machine import END_THE_LOSS, copy_storage
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     COMMIT_OF_0_12,
+    COMMIT_OF_0_13,
     SCRIPT,
     check_alertmanager_is_restricted,
     empty_machine,
     find_backup_key,
     go_live,
+    go_through,
     make_repository,
     read_commands,
     restore,
@@ -93,7 +95,7 @@ def test_rolled_back_machine_pays_nothing_and_its_successor_pays_once(tmp_path):
 def test_upgrade_from_0_12_encrypts_the_storage_and_shuts_out_older_snapshots(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
-    make_repository(repository, previous_commit=COMMIT_OF_0_12)
+    commits = make_repository(repository, previous_commit=COMMIT_OF_0_12)
     storage.mkdir()
     with empty_machine(tmp_path / "old", repository, storage, debian=12) as old:
         machine = old.machine
@@ -118,6 +120,7 @@ def test_upgrade_from_0_12_encrypts_the_storage_and_shuts_out_older_snapshots(tm
 
         old.type("git -C /opt/holdfast/source checkout --quiet main")
         assert "has passed" in old.type(f"{SCRIPT} rehearse", given=f"{key}\n")
+        go_through(old, commits[COMMIT_OF_0_13])
         old.type(f"{SCRIPT} upgrade")
         check_alertmanager_is_restricted(machine)
         assert find_readable_accounts(storage) == []

@@ -1,9 +1,9 @@
 """
 A machine that was set up by 0.10.1's page upgrades, rolls back and restores: `make test-one-machine`.
 
-The file's name keeps it out of other runs. The machine goes through 0.12.0. Its next upgrade is to another
-version number, and the last to another commit of that version. All machines here have Debian 12, as earlier
-releases required.
+The file's name keeps it out of other runs. The machine goes through 0.12.0, and 0.13.0 on Python 3.14.
+Its next upgrade is to another version number, and the last to another commit of that version. All machines
+here have Debian 12, as earlier releases required.
 """
 
 import re
@@ -17,14 +17,17 @@ import pytest
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     COMMIT_OF_0_12,
+    COMMIT_OF_0_13,
     SCRIPT,
     check_fetching,
     check_protocol_and_updates,
     empty_machine,
     go_live,
     go_live_as_0_10,
+    go_through,
     make_repository,
     read_commands,
+    read_pythons,
     restore,
 )
 from tests.workflow_support.child_processes import wait_until
@@ -32,12 +35,12 @@ from tests.workflow_support.child_processes import wait_until
 pytestmark = pytest.mark.timeout(3600)
 
 PULL, UPGRADE, FINALIZE = read_commands("upgrade.md", "One machine")
-THROUGH_0_12 = read_commands("upgrade.md", "One machine before 0.12.0")
 ROLL_BACK = [
     *read_commands("roll-back.md", "One machine"),
     *read_commands("roll-back.md", "Check the rollback"),
 ]
-OLD_RELEASE = "holdfast 0.12.0\n"
+OLD_RELEASE = "holdfast 0.13.0\n"
+OLD_PYTHON = "/opt/python-3.14/bin/python3.14"
 NEW_VERSION = "99.0.0"
 NEW_RELEASE = f"holdfast {NEW_VERSION}\n"
 ORDER_OF_REPLACEMENT = (
@@ -46,6 +49,8 @@ ORDER_OF_REPLACEMENT = (
     ("relay",),
     ("bank", "webhooks", "api", "sellers", "console"),
 )
+# The health ports of all processes.
+ALL_ARE_READY = "for port in {9464..9476}; do curl -f 127.0.0.1:$port/readyz; done"
 _EDIT_FILES = """
 echo '# Our own note.' | tee -a /var/lib/holdfast-bank/profile.toml /etc/profile.d/holdfast.sh
 echo '# Our own note.' >> /opt/holdfast/deploy/monitoring/alerts/money.yaml
@@ -71,7 +76,7 @@ class Release(NamedTuple):
 def test_refused_machine_of_0_10_still_restores(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
-    old = Release(make_repository(repository))
+    old = Release(make_repository(repository)[COMMIT_OF_0_13])
     storage.mkdir()
     with empty_machine(tmp_path / "machine", repository, storage, debian=12) as shell:
         key = go_live_as_0_10(shell)
@@ -88,18 +93,21 @@ def test_refused_machine_of_0_10_still_restores(tmp_path):
     check_restore(tmp_path, "storage", key, "holdfast 0.10.1\n")
 
 
-def test_machine_of_0_10_upgrades_through_0_12_and_a_backup_from_meanwhile_restores(tmp_path):
+def test_machine_of_0_10_upgrades_through_0_13_and_a_backup_from_meanwhile_restores(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
-    old = Release(make_repository(repository))
+    commits = make_repository(repository)
+    old = Release(commits[COMMIT_OF_0_13])
     storage.mkdir()
     with empty_machine(tmp_path / "machine", repository, storage, debian=12) as shell:
         world = World(shell, tmp_path, fee_bps=0)
         key = go_live_as_0_10(shell)
         first = publish_new_version(repository)
         shell.type(PULL)
-        go_through_0_12(shell, old)
+        upgrade_to_earlier_release(shell, Release(commits[COMMIT_OF_0_12]))
+        upgrade_to_earlier_release(shell, old)
         payment = begin_to_trade(world)
+        copy_storage(storage, tmp_path / "before")
 
         check_refusals(shell, old)
         kill_at_the_migration(shell, key, old, first)
@@ -116,6 +124,7 @@ def test_machine_of_0_10_upgrades_through_0_12_and_a_backup_from_meanwhile_resto
         finish_trading(world)
 
     check_refusal_on_debian_13(tmp_path, key)
+    check_restore(tmp_path, "before", key, OLD_RELEASE)
     assert check_restore(tmp_path, "during", key, NEW_RELEASE) == first.commit
     sys.stdout.write(f"\ncommands: {len(read_commands('upgrade.md', 'One machine'))} to upgrade\n")
 
@@ -138,6 +147,22 @@ def test_a_machine_that_the_script_has_installed_upgrades(tmp_path):
         check_upgraded(shell, key, release)
         check_fetching(shell)
         assert "has passed" in shell.type(f"{SCRIPT} rehearse", given=f"{key}\n")
+        update_python(shell)
+
+
+def update_python(shell):
+    """The running processes keep their build until the reboot, and the next update deletes it."""
+    [old_python] = read_pythons(shell)
+    [update_and_reboot] = read_commands("run-one-machine.md", "Security updates")
+    update = update_and_reboot.removesuffix("; reboot")
+    shell.type(update)
+    assert read_pythons(shell) == {old_python}
+    shell.machine.reboot()
+    shell.machine.wait_for(ALL_ARE_READY)
+    [new_python] = read_pythons(shell)
+    assert new_python != old_python
+    shell.type(update)
+    shell.machine.run(f"test ! -e {old_python}; test -e {new_python}")
 
 
 def publish(repository):
@@ -204,13 +229,12 @@ def back_up_the_files(shell):
     shell.machine.run("systemctl start holdfast-backup-files; systemctl start holdfast-backup-files")
 
 
-def go_through_0_12(shell, old):
-    shell.values[COMMIT_OF_0_12] = old.commit
-    shell.open_page(THROUGH_0_12)
-    shell.type_the_rest()
+def upgrade_to_earlier_release(shell, release):
+    [replaced] = read_environments(shell)
+    go_through(shell, release.commit)
     log_in_again(shell)
-    assert read_environments(shell) == {old.environment}
-    shell.machine.run("rm -r /opt/holdfast/venv")
+    assert read_environments(shell) == {release.environment}
+    shell.machine.run(f"rm -r {replaced}")
 
 
 def check_refusals(shell, old):
@@ -224,6 +248,10 @@ def check_refusals(shell, old):
     machine.run(f"{git} commit --quiet --message=other; {git} update-ref refs/remotes/origin/other HEAD")
     assert "lacks migration" in shell.type(UPGRADE, exit_code=1)
     machine.run(f"{git} update-ref -d refs/remotes/origin/other; {git} reset --quiet --hard HEAD~")
+
+    machine.run("mv /usr/local/bin/micromamba /root")
+    assert "needs micromamba to install Python 3.15" in shell.type(UPGRADE, exit_code=1)
+    machine.run("mv /root/micromamba /usr/local/bin")
 
     machine.run("mv /etc/holdfast/backup.recipients /root")
     assert "holdfast-backup-files.service failed" in shell.type(UPGRADE, exit_code=1)
@@ -264,6 +292,9 @@ def finish_the_upgrade(shell, key, old, release):
 
 def check_upgraded(shell, key, release):
     assert read_environments(shell) == {release.environment}
+    assert read_pythons(shell) == {
+        shell.machine.run("readlink -f /opt/holdfast-python/3.15/bin/python3").strip()
+    }
     assert shell.machine.run("cat /storage/release") == NEW_RELEASE
     passes = "SELECT decided_until IS NOT NULL AND problem IS NULL FROM api_check"
     wait_until(lambda: shell.machine.sql(passes) == "t\n", "a check passes")
@@ -274,11 +305,11 @@ def check_upgraded(shell, key, release):
 def roll_back(shell, old):
     shell.open_page(ROLL_BACK)
     shell.type_through("systemctl restart")
-    # The health ports of all processes.
-    shell.machine.wait_for("for port in {9464..9476}; do curl -f 127.0.0.1:$port/readyz; done")
+    shell.machine.wait_for(ALL_ARE_READY)
     log_in_again(shell)
     shell.type_the_rest()
     assert read_environments(shell) == {old.environment}
+    assert read_pythons(shell) == {OLD_PYTHON}
     assert "was rolled back" in shell.type(FINALIZE, exit_code=1)
 
 

@@ -49,8 +49,8 @@ from tests.workflow_support.provider_reports import generic
 # The commit and the lock file of each.
 OLD_RELEASES = {
     "0.4.0": ("aa16b67c", "requirements-production.lock"),
-    "0.11.0": ("f8f753bd", "requirements/production.lock"),
     "0.12.0": ("e79a9680", "requirements/production.lock"),
+    "0.13.0": ("9018cf13", "requirements/production.lock"),
 }
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
@@ -517,7 +517,7 @@ def stop_and_upgrade(site, shop):
     assert_cannot_start(site, site.new, "stop every process")
     assert "stop every process" in site.init(exit_code=1)
     site.stop(*site.workers)
-    site.follow("From a release before 0.12.0")
+    site.follow("From a release before 0.13.0")
     sell(shop, 6, 70)
     sell(shop, 7, 10)
     site.follow("1. Migrate", "2. Check the broker users")

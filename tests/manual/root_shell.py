@@ -25,6 +25,7 @@ _OUR_ACCOUNT = {_EXAMPLE_IBAN: IBAN, _EXAMPLE_HOLDER: "Acme Market GmbH", _EXAMP
 SSH_KEYS = "/root/ssh-keys"
 _COMMIT_OF_0_10 = "949f66c3"
 COMMIT_OF_0_12 = "e79a9680"
+COMMIT_OF_0_13 = "9018cf13"
 # The page's commission.
 FEE_BPS = 1000
 # A test that runs a shop gives `RootShell.values` another replacement for this.
@@ -96,6 +97,7 @@ HTTPServer(("127.0.0.1", 8099), Receiver).serve_forever()
 _PREPARE = rf"""
 echo 127.0.0.1 localhost $HOSTNAME {{escrow,payouts}}.{DOMAIN} > /etc/hosts
 : > /etc/resolv.conf
+rm /usr/local/bin/python3.15
 authority=/var/lib/caddy/.local/share/caddy/pki/authorities/local
 mkdir -p $authority
 openssl ecparam -name prime256v1 -genkey -noout -out $authority/root.key
@@ -110,6 +112,11 @@ printf '[Service]\nExecStart=python3 /usr/local/lib/receiver.py\n[Install]\nWant
 systemctl enable --now heartbeat ssh
 mkdir {SSH_KEYS}
 for name in ada ben cleo; do ssh-keygen -q -t ed25519 -N '' -f {SSH_KEYS}/$name; done
+"""
+# As the manual of 0.13.0 says, whose script installs no Python.
+_INSTALL_PYTHON_3_14 = """
+micromamba create --quiet --yes --prefix /opt/python-3.14 --channel conda-forge python=3.14
+ln -s /opt/python-3.14/bin/python3.14 /usr/local/bin/
 """
 # as-operator NAME COMMAND...: logs in with that operator's key, and runs the command.
 _AS_OPERATOR = f"""#!/bin/bash
@@ -204,13 +211,14 @@ def _commit_release(folder, commit):
 
 def make_repository(folder, previous_commit=_COMMIT_OF_0_10):
     """
-    Commit releases 0.10.1 and 0.12.0, and the working tree on top of them as `main`.
+    Commit releases 0.10.1, 0.12.0 and 0.13.0, and the working tree on top of them as `main`.
 
-    The branch `previous` is at one of these releases. Return the commit that stands for 0.12.0.
+    The branch `previous` is at one of these releases. Return the commit that stands for each release's own.
     """
     folder.mkdir(parents=True, exist_ok=True)
     _git(folder, "init", "--quiet", "--initial-branch=main")
-    commits = {commit: _commit_release(folder, commit) for commit in (_COMMIT_OF_0_10, COMMIT_OF_0_12)}
+    released_commits = (_COMMIT_OF_0_10, COMMIT_OF_0_12, COMMIT_OF_0_13)
+    commits = {commit: _commit_release(folder, commit) for commit in released_commits}
     _git(folder, "branch", "previous", commits[previous_commit])
     _git(folder, "rm", "--quiet", "-r", ".")
     for name in _git(CHECKOUT, "ls-files", "--cached", "--others", "--exclude-standard").splitlines():
@@ -224,7 +232,7 @@ def make_repository(folder, previous_commit=_COMMIT_OF_0_10):
     watch = folder / "one-machine" / "storage-watch.sh"
     watch.write_text(watch.read_text().replace("watch_seconds=90", "watch_seconds=1"))
     _commit_with_short_days(folder)
-    return _git(folder, "rev-parse", commits[COMMIT_OF_0_12])
+    return {released: _git(folder, "rev-parse", committed) for released, committed in commits.items()}
 
 
 class RootShell:
@@ -329,6 +337,20 @@ def go_live(shell):
     shell.type_the_rest()
     shell.type(". /etc/profile.d/holdfast.sh")
     return find_backup_key(printed)
+
+
+def go_through(shell, commit):
+    """Upgrade to an earlier release with its own script, and finalize."""
+    shell.machine.run(f"test -e /opt/python-3.14 || {{ {_INSTALL_PYTHON_3_14} }}")
+    shell.values[COMMIT_OF_0_13] = commit
+    shell.open_page(read_commands("upgrade.md", "One machine before 0.13.0"))
+    shell.type_the_rest()
+
+
+def read_pythons(shell):
+    """Return the interpreters that Holdfast's processes run."""
+    processes = "pgrep --full '^/opt/holdfast/[^/ ]+/bin/python[^ ]* [^ ]+ worker '"
+    return set(shell.machine.run(f"for pid in $({processes}); do readlink /proc/$pid/exe; done").split())
 
 
 def check_fetching(shell):

@@ -36,6 +36,7 @@ require_suitable_machine() { :; }
 refuse_started_holdfast() { :; }
 require_storage() { :; }
 require_backup() { :; }
+require_python_for_backup() { :; }
 owns_storage() { cmp -s $FOLDER/owner $storage/owner; }
 list_bank_folders() { echo $FOLDER/kept; }
 installed_venv() { :; }
@@ -83,7 +84,7 @@ class Restore:
         script = f"""
             set -Eeuo pipefail; shopt -s inherit_errexit
             script_dir={CHECKOUT}/one-machine verb=restore venv=/venv
-            . $script_dir/common.sh; . $script_dir/restore.sh
+            . $script_dir/common.sh; . $script_dir/python.sh; . $script_dir/restore.sh
             {_STAND_INS}{commands}"""
         variables = {
             "PATH": f"{self.folder}/bin:{os.environ['PATH']}",
@@ -166,12 +167,13 @@ def test_missing_python_stops_the_restore_before_the_take_over(restore):
     done = restore.call(f"""
         commit_file=$FOLDER/commit
         for name in packages secrets files; do mark_done $name; done
-        in_clone() {{ echo "$4"; }}
-        python_for() {{ false; }}
+        in_clone() {{ echo "${{4:-}}"; }}
+        find_python() {{ false; }}
+        find_micromamba() {{ false; }}
         take_over_storage() {{ echo "{TOOK_OVER}"; exit; }}
         restore_files""")
     assert done.returncode == 1
-    assert "no Python that is new enough for commit 949f66c3" in done.stderr
+    assert "needs micromamba for commit 949f66c3" in done.stderr
     assert TOOK_OVER not in done.stdout
 
 

@@ -61,7 +61,7 @@ class Functions:
         (self.folder / "os-release").write_text(f'VERSION_ID="{version}"\nID={name}\n')
 
     def call(self, commands, verb="install"):
-        sources = "".join(f". {SCRIPTS}/{name}.sh\n" for name in ("common", "system", verb))
+        sources = "".join(f". {SCRIPTS}/{name}.sh\n" for name in ("common", "system", "python", verb))
         script = f"script_dir={SCRIPTS}; verb={verb}\n{sources}{_SANDBOX}select_system\n{commands}"
         command = ["bash", "-euo", "pipefail", "-c", script]
         return subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=False)
@@ -154,12 +154,12 @@ def upgrade_from(functions, oldest_code):
     return functions.call(f"{stand_ins}; upgrade_to new", verb="upgrade")
 
 
-@pytest.mark.parametrize("oldest_code", ["", "0148", "0153"])
+@pytest.mark.parametrize("oldest_code", ["", "0154", "0165"])
 def test_upgrade_first_refuses_a_database_that_the_previous_release_has_not_finalized(functions, oldest_code):
     done = upgrade_from(functions, oldest_code)
     assert done.returncode == 1
     assert done.stdout == ""
-    assert "checkout e79a9680" in done.stderr
+    assert "checkout 9018cf13" in done.stderr
 
 
 @pytest.mark.parametrize("oldest_code", [PREVIOUS_REVISION, "0200"])
