@@ -173,7 +173,7 @@ def test_missing_python_stops_the_restore_before_the_take_over(restore):
         take_over_storage() {{ echo "{TOOK_OVER}"; exit; }}
         restore_files""")
     assert done.returncode == 1
-    assert "needs micromamba for commit 949f66c3" in done.stderr
+    assert "needs micromamba to install Python" in done.stderr
     assert TOOK_OVER not in done.stdout
 
 
