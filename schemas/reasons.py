@@ -26,7 +26,8 @@ class Reason(StrEnum):
     """
     Operators have suspended the shop. A shop that is closing gets this for new orders.
 
-    Ask the operators. Once the shop is active, an order can be sent again with its `order_id`.
+    Ask the operators. Once the shop is active, an order can be sent again with its `order_id`, and a refund
+    under a new `refund_id`. A suspension pauses the shop's releases.
     """
     UNKNOWN_ORDER = "unknown_order"
     """

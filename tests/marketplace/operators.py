@@ -161,24 +161,31 @@ class Operators:
 
     @asynccontextmanager
     async def suspending(self, shop):
-        await self.decide(shop, "suspension", "shop", "suspend", shop.id)
-        try:
-            yield
-        finally:
-            await self.decide(shop, "suspension", "shop", "resume", shop.id)
-            # Workers cache a shop's state with its keys, for a second at most.
-            await asyncio.sleep(1)
+        async with self._pausing_releases_by(shop, "suspension", "shop", "suspend", shop.id):
+            try:
+                yield
+            finally:
+                await self.decide(shop, "suspension", "shop", "resume", shop.id)
+                # Workers cache a shop's state with its keys, for a second at most.
+                await asyncio.sleep(1)
+
+    def pausing_releases(self, shop):
+        return self._pausing_releases_by(shop, "pause of releases", "releases", "pause", f"--shop={shop.id}")
 
     @asynccontextmanager
-    async def pausing_releases(self, shop):
-        await self.decide(shop, "pause of releases", "releases", "pause", f"--shop={shop.id}")
-        pause = [time.time(), math.inf]
-        shop.release_pauses.append(pause)
+    async def _pausing_releases_by(self, shop, what, *command):
+        """Run a command that pauses the shop's releases, and resume them once no story needs the pause."""
+        async with shop.changing_release_pause:
+            await self.decide(shop, what, *command)
+            pause = [time.time(), math.inf]
+            shop.release_pauses.append(pause)
         try:
             yield
         finally:
-            pause[1] = time.time() + DAY_SECONDS
-            await self.decide(shop, "pause of releases", "releases", "resume", f"--shop={shop.id}")
+            async with shop.changing_release_pause:
+                pause[1] = time.time() + DAY_SECONDS
+                if all(end < math.inf for _, end in shop.release_pauses):
+                    await self.decide(shop, "pause of releases", "releases", "resume", f"--shop={shop.id}")
 
     def refuse(self, account, earlier=None):
         """Expect no payment to an account from now on, or from the beginning of an earlier stop."""

@@ -31,6 +31,7 @@ class Shop(Subject):
         self.provider = Provider(world, self)
         self.pays_deposits = True
         self.release_pauses = []
+        self.changing_release_pause = asyncio.Lock()
         """The intervals in which the shop could not object, each with the day that its retries may take."""
         self._numbers = itertools.count(1)
         # The more often a shop is asked for a deposit, the more it adds.

@@ -59,6 +59,7 @@ def test_card_dispute_lost_during_shop_suspension_charges_only_the_named_seller(
     [case] = status()["cases"]
     assert (case["outcome"], case["amount"], case["shares"]) == ("lost", 6_000, shares)
     system.holdfast("shop", "resume", signer.id, "--why", "it is over")
+    system.holdfast("releases", "resume", "--shop", signer.id, "--why", "it is over")
 
     report(system, provider, line("payment", order), line("chargeback", order, -6_000))
     wait_until(lambda: status()["disputes"][0]["state"] == "resolved", what="the freeze ends")

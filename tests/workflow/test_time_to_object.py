@@ -31,7 +31,6 @@ def assert_only_undisputed_order_released(shop, kept):
 
 def test_a_suspended_shops_dispute_freezes_the_hold(system):
     shop, disputed, kept, _ = two_held_orders(system)
-    system.holdfast("releases", "pause", "--shop", shop.id, "--why", "so that the test cannot be late")
     system.holdfast("shop", "suspend", shop.id, "--why", "a test")
 
     def is_refused():

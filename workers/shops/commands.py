@@ -1,5 +1,7 @@
 """Operator commands that change a shop's state: suspend, resume and close."""
 
+from typing import Final
+
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
@@ -10,8 +12,12 @@ from accounting.amounts import money
 from accounting.errors import unknown
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
+from workers.escrow.interruptions.reminders import remind_of_pause
+from workers.escrow.interruptions.store import pause_releases
 from workers.shops import store
 from workers.shops.remaining_store import RemainingBalance, find_remaining
+
+_CAN_REFUND: Final = "the shop can refund its buyers"
 
 
 class SuspendShop(Command):
@@ -19,13 +25,16 @@ class SuspendShop(Command):
     Suspend a shop: reject its orders, withdrawals, resolutions and refunds until `shop resume`.
 
     The shop can still open disputes and send queries. Its card notices freeze money, and do the rest once it
-    is resumed. Money in escrow is still released when it is due.
+    is resumed. Its releases are paused too, or sellers would get what it tries to refund. Only `releases
+    resume` ends that pause.
     """
 
     policy = Policy("shop suspend", Approval.STOP)
     example = "acme --why 'ticket 4711'"
     form = Form(
-        "Suspend a shop", "Its orders, withdrawals, disputes and refunds are rejected until it is resumed."
+        "Suspend a shop",
+        "Its orders, withdrawals, resolutions and refunds are rejected until it is resumed. Its releases are"
+        " paused too, and must be resumed separately.",
     )
 
     shop: fields.ShopArgument
@@ -34,18 +43,22 @@ class SuspendShop(Command):
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         is_new = store.suspend_shop(context.connection, self.shop, by=context.operator, why=self.why)
+        pause_releases(context.connection, self.shop, by=context.operator, why=f"suspended: {self.why}")
         return Result(
-            {"shop": self.shop, "state": "suspended"},
-            f"shop {self.shop} is suspended" + ("" if is_new else " already"),
+            {"shop": self.shop, "state": "suspended", "releases_paused": True},
+            [
+                f"shop {self.shop} is suspended" + ("" if is_new else " already"),
+                *remind_of_pause(context.connection, self.shop, until=_CAN_REFUND),
+            ],
         )
 
 
 class ResumeShop(Command):
-    """Lift a shop's suspension, so that its events are accepted again."""
+    """Lift a shop's suspension, so that its events are accepted again. Its releases stay paused."""
 
     policy = Policy("shop resume", Approval.ONE, area=Area.SETTINGS)
     example = "acme --why 'ticket 4711'"
-    form = Form("Resume a shop")
+    form = Form("Resume a shop", "Its releases stay paused until they are resumed too.")
 
     shop: fields.ShopArgument
     why: fields.RequiredWhyOption
@@ -56,9 +69,10 @@ class ResumeShop(Command):
             raise unknown("shop", self.shop)
         if before != "active":
             context.record("shop_resumed", self.shop)
+        reminder = remind_of_pause(context.connection, self.shop, until=_CAN_REFUND)
         return Result(
-            {"shop": self.shop, "state": "active"},
-            f"shop {self.shop} is active" + (" already" if before == "active" else ""),
+            {"shop": self.shop, "state": "active", "releases_paused": bool(reminder)},
+            [f"shop {self.shop} is active" + (" already" if before == "active" else ""), *reminder],
         )
 
 
@@ -89,7 +103,11 @@ class CloseShop(Command):
         outcome = " already" if before == "closing" else ": new orders are rejected"
         return Result(
             {"shop": shop, "state": "closing", "rest": remaining},
-            [f"shop {shop} is closing{outcome}", describe_remaining(shop, remaining)],
+            [
+                f"shop {shop} is closing{outcome}",
+                describe_remaining(shop, remaining),
+                *remind_of_pause(work.connection, shop, until=_CAN_REFUND),
+            ],
         )
 
 

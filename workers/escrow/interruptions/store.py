@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Final, TypedDict, cast
 
-from sqlalchemy import Connection, select, text, update
+from sqlalchemy import Connection, exists, select, text, update
 
 from accounting.actions.store import call
 from infra.postgres.deployment import find_day_length
@@ -125,6 +125,14 @@ def pause_releases(connection: Connection, shop_id: ShopId | None, *, by: str, w
     """Pause the releases of one shop or of all, with an operator's login; False if already paused."""
     values = {"shop": shop_id, "by": by, "why": why}
     return bool(call(connection, text("SELECT pause_releases(:shop, :by, :why)"), values))
+
+
+def is_paused(connection: Connection, shop_id: ShopId | None) -> bool:
+    """Return whether a shop has an open pause of its own, or for None whether all shops have one."""
+    p = release_pauses.c
+    return bool(
+        connection.scalar(select(exists().where(p.shop_id == (shop_id or ALL_SHOPS), p.resumed_at.is_(None))))
+    )
 
 
 def end_pause(connection: Connection, shop_id: ShopId | None, *, now: datetime) -> datetime | None:

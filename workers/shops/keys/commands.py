@@ -17,6 +17,9 @@ from accounting.actions.result import Result, Table
 from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
 from infra.keys.senders import SenderKind, TooManyKeys, add_sender_key, list_sender_keys
+from infra.postgres.advisory_locks import lock_names
+from workers.escrow.interruptions.reminders import remind_of_pause
+from workers.escrow.interruptions.store import pause_releases
 from workers.shops.keys.store import end_sender_key
 from workers.shops.store import ensure_bank
 
@@ -147,10 +150,15 @@ class _RevokeKey(_KeyCommand):
             context.connection, kind, sender_id, self.key_id, until=None, by=context.operator, why=self.why
         ):
             raise CommandFailed(f"{kind} {sender_id} has no unrevoked key {self.key_id}")
-        return Result(
-            {kind: sender_id, "key_id": self.key_id, "revoked": True},
-            f"key {self.key_id} of {kind} {sender_id} is revoked",
-        )
+        data = {kind: sender_id, "key_id": self.key_id, "revoked": True}
+        revoked = f"key {self.key_id} of {kind} {sender_id} is revoked"
+        if paused := self._pause_if_last(context):
+            return Result(data | {"releases_paused": True}, [revoked, *paused])
+        return Result(data, revoked)
+
+    def _pause_if_last(self, context: Context) -> list[str]:  # noqa: ARG002 - for subclasses
+        """Pause releases if the sender can no longer dispute, and return the lines that say so."""
+        return []
 
 
 class AddShopKey(_AddKey, _OfShop):
@@ -242,11 +250,29 @@ class ExpireBankKey(_ExpireKey, _OfBank):
 
 
 class RevokeShopKey(_RevokeKey, _OfShop):
-    """Revoke a key. All running workers reject it within a second."""
+    """
+    Revoke a key. All running workers reject it within a second.
+
+    Without a valid key for `orders` the shop cannot dispute, so revoking the last one also pauses its
+    releases, until `releases resume`.
+    """
 
     policy = Policy("shop key revoke", Approval.STOP)
     example = "acme 01a214cf-6e49-7ce5-b037-620522cf80c7"
-    form = Form("Revoke a shop's signing key")
+    form = Form("Revoke a shop's signing key", "Revoking its last key for orders also pauses its releases.")
+
+    def _pause_if_last(self, context: Context) -> list[str]:
+        connection = context.connection
+        # Otherwise two revocations could each count on the other's key.
+        lock_names(connection, "orders keys", [self.shop])
+        keys = [
+            key for key in list_sender_keys(connection, "shop", self.shop) if Scope.ORDERS in key["scopes"]
+        ]
+        was_for_orders = any(key["key_id"] == self.key_id for key in keys)
+        if not was_for_orders or any(key["active"] for key in keys):
+            return []
+        pause_releases(connection, self.shop, by=context.operator, why="its last key for orders was revoked")
+        return remind_of_pause(connection, self.shop, until="the shop has a new key for orders")
 
 
 class RevokeBankKey(_RevokeKey, _OfBank):

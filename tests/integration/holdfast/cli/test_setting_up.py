@@ -220,7 +220,11 @@ def test_suspending_and_resuming_a_shop_are_each_logged_once(registered: Holdfas
     registered("shop", "create", *PLAIN, "pausing", *prefixed("PAUSING"))
     for command in ("suspend", "suspend", "resume"):
         assert registered("shop", command, "pausing", "--operator", "bo", "--why", "x").exit_code == 0
-    assert actions(engine, "pausing")[2:] == [("bo", "shop_suspended", "x"), ("bo", "shop_resumed", "x")]
+    assert actions(engine, "pausing")[2:] == [
+        ("bo", "shop_suspended", "x"),
+        ("bo", "releases_paused", "suspended: x"),
+        ("bo", "shop_resumed", "x"),
+    ]
 
 
 def test_old_and_new_shop_keys_can_overlap_during_rotation(registered: Holdfast, engine: Engine) -> None:
