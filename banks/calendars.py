@@ -6,6 +6,8 @@ from datetime import date, datetime, time, timedelta
 from functools import cache
 from zoneinfo import ZoneInfo
 
+lazy from holidays import financial_holidays
+
 _SATURDAY = 5
 _LONGEST_HOLIDAY_DAYS = 60
 
@@ -17,8 +19,6 @@ def is_target_holiday(day: date) -> bool:
 
 @cache
 def _target_holidays(year: int) -> frozenset[date]:
-    from holidays import financial_holidays  # noqa: PLC0415 - slow to import, and most commands need no calendar
-
     return frozenset(financial_holidays("XECB", years=year))
 
 

@@ -32,6 +32,7 @@ from sqlalchemy import text
 from statement import measure_statement
 from storage import measure_storage
 from webhook_backlog import measure_webhook_backlog
+lazy from age import measure_ages, require_no_ageing
 
 from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.pika_internals import server_properties
@@ -245,9 +246,6 @@ def _measure_others(options: argparse.Namespace, results: Results) -> None:
 
 
 def _measure_age(large: int, results: Results) -> None:
-    # It imports the simulation, which no other part needs.
-    from age import measure_ages, require_no_ageing  # noqa: PLC0415
-
     with _part("an aged installation", results):
         ages = measure_ages(orders=2 * large, say=_progress)
         results.ages = [one.figures() for one in ages]

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from sqlalchemy import Connection, Engine
 
@@ -16,10 +16,9 @@ from holdfast.failures import database_failures
 from infra.postgres.engine import create_database_engine
 from infra.postgres.revisions import too_old_problem
 from infra.settings import ENCRYPTION_KEY_BYTES, Settings, SettingsError, load_settings, variable_of
-
-if TYPE_CHECKING:
-    from infra.crypto.encryption import Vault
-
+lazy from infra.crypto.encryption import Vault
+lazy from infra.keys.vault import open_vault
+lazy from infra.rabbitmq.amqp import parse_broker_url
 
 # Placeholders for the settings that a command does not use. They connect to nothing, decrypt nothing, and
 # pass the production checks.
@@ -77,9 +76,6 @@ class Environment:
         }
         self.settings: Settings = settings or load_settings(**unused)
         if settings is None and Resource.BROKER in resources:
-            # Only commands that use the broker import pika.
-            from infra.rabbitmq.amqp import parse_broker_url  # noqa: PLC0415
-
             parse_broker_url(str(self.settings.broker_url))
 
     @contextmanager
@@ -145,8 +141,6 @@ class Environment:
 
     @property
     def vault(self) -> Vault:
-        from infra.keys.vault import open_vault  # noqa: PLC0415 - slow to import, and rarely needed
-
         self._require_declared(Resource.VAULT)
         return open_vault(self.settings)
 

@@ -1,7 +1,8 @@
 """Translates database errors into one-line messages with a next step."""
 
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from psycopg import errors as postgres_errors
 from sqlalchemy.exc import DBAPIError, InterfaceError, OperationalError, ProgrammingError, SQLAlchemyError
@@ -11,9 +12,7 @@ from accounting.errors import CommandFailed, one_line
 from infra import database_hosts
 from infra.postgres.refusals import configuration_error
 from infra.settings import Settings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+lazy from holdfast.broker_failures import broker_failures
 
 # The old server of a move is closed in these two ways, and must stay so.
 _IF_MOVED: Final = "if it has moved, put the new address into HOLDFAST_DATABASE_URL"
@@ -70,8 +69,6 @@ def command_failures(settings: Settings, resources: Resource) -> Iterator[None]:
     """Translate the errors of the database, and of the broker if it is used, into `CommandFailed`."""
     with database_failures(settings), ExitStack() as stack:
         if Resource.BROKER in resources:
-            from holdfast.broker_failures import broker_failures  # noqa: PLC0415 - pika is slow to import
-
             stack.enter_context(broker_failures(settings))
         yield
 

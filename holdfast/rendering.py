@@ -4,6 +4,7 @@ from typing import IO
 
 from accounting.actions.result import Result, Table
 from infra.documents import as_json_text, printable
+lazy from holdfast.text_tables import draw_table
 
 
 def render(result: Result, *, as_json: bool, fit: IO[str] | None = None) -> str:
@@ -18,7 +19,4 @@ def render(result: Result, *, as_json: bool, fit: IO[str] | None = None) -> str:
 
 def as_table_text(table: Table, *, fit: IO[str] | None = None) -> str:
     """Format a table as text, sized for the stream `fit` if that is a terminal."""
-    # Imported late, because JSON output does not need Rich.
-    from holdfast.text_tables import draw_table  # noqa: PLC0415 - see above
-
     return draw_table(table, fit=fit)

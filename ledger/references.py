@@ -11,6 +11,8 @@ import re
 from string import ascii_lowercase, ascii_uppercase
 from typing import Final
 
+lazy from stdnum.iso7064 import mod_97_10
+
 MAX_PREFIX_LENGTH: Final = 12
 MAX_DERIVING_PREFIX_LENGTH: Final = 8
 
@@ -47,8 +49,6 @@ def derive_reference(prefix: str, shop_id: str, order_id: str) -> str | None:
 
     The result must never change: it is part of the order's content, and `holdfast-client` derives the same.
     """
-    from stdnum.iso7064 import mod_97_10  # noqa: PLC0415 - slow to import, and every command loads this module
-
     if not _DERIVING_PREFIX.fullmatch(prefix):
         return None
     body = prefix

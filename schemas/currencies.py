@@ -4,7 +4,6 @@ A currency that leaves ISO 4217 also leaves the `iso4217` package, but its balan
 """
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Final
 
 from iso4217 import Currency
@@ -29,7 +28,7 @@ _BOOKABLE: Final = {
 # means anything: they are left out.
 _CURRENT: Final = {currency.code: currency.exponent for currency in Currency if currency.exponent is not None}
 
-CURRENCY_DIGITS: Mapping[str, int] = MappingProxyType(
+CURRENCY_DIGITS: Mapping[str, int] = frozendict(
     _CURRENT | {code: digits for digits, codes in _BOOKABLE.items() for code in codes.split()}
 )
 # Valid for everything but new orders.

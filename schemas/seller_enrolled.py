@@ -6,6 +6,8 @@ from typing import Annotated, ClassVar, Literal
 from annotated_types import Len
 from pydantic import AfterValidator, BeforeValidator, Field
 from pydantic_core import PydanticCustomError
+lazy from schwifty import IBAN
+lazy from schwifty.exceptions import SchwiftyException
 
 from schemas.bank_numbers import STRICT_BIC
 from schemas.countries import COUNTRIES
@@ -29,10 +31,6 @@ _IBAN_TEXT = re.compile(r"[A-Za-z0-9 ]+")
 
 
 def _valid_iban(text: str) -> str:
-    # Slow to import, and few commands read an account.
-    from schwifty import IBAN  # noqa: PLC0415
-    from schwifty.exceptions import SchwiftyException  # noqa: PLC0415
-
     if _IBAN_TEXT.fullmatch(text) is not None:
         try:
             return str(IBAN(text).compact)

@@ -62,6 +62,7 @@ from infra.rabbitmq.publisher import Publisher
 from infra.runner import Loop, Runner
 from infra.settings import Environment, Settings, load_settings
 from infra.startup import retry_start
+lazy from banks.iso20022.transport.sftp import SftpSide
 
 log = structlog.get_logger(__name__)
 
@@ -350,9 +351,6 @@ def _interface(settings: Settings, profile: Profile) -> tuple[Address, str | Non
 def _bank_side(profile: Profile) -> BankSide:
     if profile.sftp is None:
         return OutFolder(profile.folders.out)
-    # Imported lazily, so that the SSH library loads only when SFTP is configured.
-    from banks.iso20022.transport.sftp import SftpSide  # noqa: PLC0415
-
     return SftpSide(profile.sftp)
 
 

@@ -8,6 +8,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
+lazy from bs4 import UnicodeDammit
+
 from banks.amounts import WrongAmount, minor_units
 from banks.iso20022.formats.lenient_text import read_text
 from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
@@ -57,8 +59,6 @@ class Row:
 
 def decode_list(content: bytes) -> str:
     """Return the text of a list in UTF-8, in Windows-1252, or in the encoding of its byte order mark."""
-    from bs4 import UnicodeDammit  # noqa: PLC0415 - slow to import, and few commands read a list
-
     return UnicodeDammit(content, user_encodings=USUAL_ENCODINGS).unicode_markup or ""
 
 

@@ -13,14 +13,19 @@ from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import Annotated, Any, Final
+lazy from importlib.metadata import version
 
 import typer
 
 from accounting.errors import BAD_USAGE, FAILED, CommandFailed, one_line
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
+from holdfast.cli.lazy_imports import import_lazily
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
 from holdfast.cli.redaction import redact
 from holdfast.cli.subcommands import load_subcommands
+lazy from holdfast.doctor.running import is_any_check_running
+lazy from holdfast.environment import hint_at_local_settings
+lazy from infra.settings import SettingsError
 
 # What a shell reports for a process that was interrupted: 128 + SIGINT.
 _INTERRUPTED = 130
@@ -97,8 +102,6 @@ _SECTION_OF: Final = {word: section for section, commands in _SECTIONS.items() f
 
 def _show_version(wanted: bool) -> None:  # noqa: FBT001 - as typer calls it
     if wanted:
-        from importlib.metadata import version  # noqa: PLC0415 - slow to import
-
         print_line(f"holdfast {version('holdfast')}")
         raise typer.Exit
 
@@ -171,6 +174,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if arguments is None:
         # The process ends with the command, and a final garbage collection would take a quarter of its time.
         atexit.register(gc.freeze)
+        import_lazily(sys.argv[1] if sys.argv[1:] else "")
     # Libraries without handlers would write to standard error.
     logging.getLogger().addHandler(logging.NullHandler())
     exit_code = _run(arguments)
@@ -185,8 +189,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _exit_if_checks_hang(exit_code: int) -> None:
     """Skip the normal shutdown, which frees libpq's and OpenSSL's state while a check may still use it."""
-    from holdfast.doctor.running import is_any_check_running  # noqa: PLC0415 - slow to import
-
     if is_any_check_running():
         os._exit(exit_code)
 
@@ -207,7 +209,8 @@ def _run(arguments: Sequence[str] | None) -> int:
         # Import the command's modules first, because they may import the logging library.
         with _without_garbage_collection() if arguments is None else nullcontext():
             _app_for(arguments)
-        silence_logs()
+        if "structlog" in sys.modules:
+            silence_logs()
         outcome = run_command(None if arguments is None else list(arguments))
     except KeyboardInterrupt, typer.Abort:
         return _INTERRUPTED
@@ -271,10 +274,6 @@ def _explain(error: Exception) -> tuple[str, int]:
         command = context.command_path.removeprefix("holdfast").strip()
         prefix = f"{command}: " if command else ""
         return f"{prefix}{message} (see `{context.command_path} --help`)", error.exit_code
-    # `--help`, `worker` and `run` start a second sooner without these.
-    from holdfast.environment import hint_at_local_settings  # noqa: PLC0415
-    from infra.settings import SettingsError  # noqa: PLC0415
-
     if isinstance(error, SettingsError):
         return f"settings: {error}{hint_at_local_settings(error)}", BAD_USAGE
     if isinstance(error, CommandFailed):

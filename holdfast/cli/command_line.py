@@ -11,6 +11,7 @@ from typer.core import TyperCommand, TyperGroup, TyperOption
 
 from accounting.amounts import BareDecimal
 from schemas.currencies import CURRENCY_DIGITS
+lazy from holdfast.cli.help_panels import print_panels
 
 # A command that takes one of these as an argument also accepts it as an option.
 _ALSO_OPTIONS: Final = ("shop", "seller")
@@ -73,8 +74,6 @@ class HoldfastCommand(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401 - as above
         """Print the help, followed by an example."""
-        from holdfast.cli.help_panels import print_panels  # noqa: PLC0415 - rich is slow to import
-
         shown = _for_help(self, ctx)
         usage = shown.get_usage(ctx)
         parameters = [parameter for parameter in shown.get_params(ctx) if not parameter.hidden]

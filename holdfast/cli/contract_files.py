@@ -20,6 +20,7 @@ from schemas.inbound import INBOUND
 from schemas.json_schemas import RULES_IN_WORDS, SEALED, event_schema, sealed_schema
 from schemas.outgoing import OUTGOING
 from schemas.told import OutgoingData
+lazy from holdfast.gateway.openapi import openapi_document
 
 PAGE: Final = "events.md"
 # A public test key, named in docs/shops/amqp.md; it must never be trusted.
@@ -39,9 +40,6 @@ Schema, linked below, and there is one [AsyncAPI 3 document]({root}asyncapi.json
 
 def contract_files(pages_folder: str = "") -> dict[str, str]:
     """Return every generated file's text by its path. The two pages go into `pages_folder`, such as `a/`."""
-    # Only this command needs the HTTP server's modules, which are slow to import.
-    from holdfast.gateway.openapi import openapi_document  # noqa: PLC0415
-
     files = {f"schemas/{type_}.json": _json(event_schema(type_)) for type_ in (*INBOUND, *OUTGOING)}
     files |= {f"schemas/{type_}.sealed.json": _json(sealed_schema(type_)) for type_ in SEALED}
     files |= {f"examples/{type_}.json": _json(signed_example(type_)) for type_ in (*INBOUND, *OUTGOING)}

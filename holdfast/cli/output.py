@@ -7,6 +7,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
+lazy import structlog
+lazy from rich.console import Console
+lazy from rich.markup import escape
+lazy from rich.progress import Progress
+
 from accounting.actions.result import Table
 from holdfast.rendering import as_table_text
 from infra.documents import as_json_text, printable
@@ -45,12 +50,10 @@ class Printed:
 
 def silence_logs() -> None:
     """Keep library logs out of the output; the command's own message has what the operator needs."""
-    structlog = sys.modules.get("structlog")
-    if structlog is not None:
-        structlog.configure(
-            wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL),
-            logger_factory=structlog.PrintLoggerFactory(sys.stderr),
-        )
+    structlog.configure(
+        wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL),
+        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
+    )
 
 
 def print_json(value: Any) -> None:  # noqa: ANN401 - any JSON value
@@ -97,10 +100,6 @@ def print_table(
 @contextmanager
 def progress(steps: int) -> Iterator[Callable[[str], None]]:
     """Show a progress bar if standard error is a terminal; the block reports each step by name."""
-    from rich.console import Console  # noqa: PLC0415 - few commands take long
-    from rich.markup import escape  # noqa: PLC0415 - few commands take long
-    from rich.progress import Progress  # noqa: PLC0415 - few commands take long
-
     console = Console(stderr=True)
     with Progress(console=console, transient=True, disable=not console.is_terminal) as bar:
         task = bar.add_task("", total=steps)

@@ -12,6 +12,8 @@ from pkgutil import resolve_name
 import typer
 from typer.models import CommandInfo, TyperInfo
 
+lazy from holdfast.cli.running import add_command
+
 
 class _LazyCommand(CommandInfo):
     def __init__(self, word: str, register: Callable[[typer.Typer], object]) -> None:
@@ -37,8 +39,6 @@ def lazy_command(
     """Register an operator command, as `add_command` does."""
 
     def register(loaded: typer.Typer) -> None:
-        from holdfast.cli.running import add_command  # noqa: PLC0415 - a list does not need it
-
         run = None if runner is None else resolve_name(runner)
         add_command(
             loaded, word, resolve_name(target), runner=run, groups=groups, show_defaults=show_defaults

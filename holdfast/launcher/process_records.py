@@ -14,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+lazy import psutil
+
 from infra.files import read_json_object, write_whole
 
 IS_LINUX = os.uname().sysname == "Linux"
@@ -50,8 +52,6 @@ def _stat_fields(pid: int) -> list[str] | None:
 def record_of(pid: int) -> ProcessRecord | None:
     """Return the record of a process that exists and has not ended."""
     if not IS_LINUX:
-        import psutil  # noqa: PLC0415 - Linux does without it
-
         with contextlib.suppress(psutil.Error):
             process = psutil.Process(pid)
             if process.status() != psutil.STATUS_ZOMBIE:
@@ -143,8 +143,6 @@ def kill_group(record: ProcessRecord) -> None:
 def children_of(parent: ProcessRecord) -> list[ProcessRecord]:
     """Return the running direct children of a process."""
     if not IS_LINUX:
-        import psutil  # noqa: PLC0415 - as above
-
         pids = (
             process.pid for process in psutil.process_iter(["ppid"]) if process.info["ppid"] == parent.pid
         )

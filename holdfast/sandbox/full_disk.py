@@ -12,6 +12,7 @@ from pathlib import Path
 
 from holdfast.launcher.process_records import find_running, kill_group
 from holdfast.sandbox.errors import LocalServiceError
+lazy from holdfast.sandbox.services import services_in, start_services
 
 # A fast writer fills the remaining space in about this time.
 _CHECK_SECONDS = 0.05
@@ -38,9 +39,6 @@ def guard_servers(folder: Path, stopping: threading.Event, say: Callable[[str], 
                 kill_group(running)
             say("disk_full")
         elif was_full and has_free_space(folder):
-            # The supervisor runs this guard, and starts a second sooner without this import.
-            from holdfast.sandbox.services import services_in, start_services  # noqa: PLC0415
-
             try:
                 start_services(services_in(folder, broker=broker, database=database))
             except LocalServiceError, OSError:

@@ -20,6 +20,7 @@ from infra.postgres.revisions import admits_code_before, head_revision
 from infra.postgres.roles import NotGranted, grant_roles
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
 from infra.settings import PUBLIC_SCHEMA, read_schema
+lazy from infra.postgres.migrate import migrate
 
 _ALL_ROLES: Final = ("admin", "finance", "support")
 # The limit, in any currency, up to which one operator may act alone.
@@ -45,8 +46,6 @@ def needs_finalizing(database_url: str, schema: str) -> bool:
 
 def prepare_for_operators(owner_url: str, schema: str) -> None:
     """Give an older database the operators' tables and group role; no process may be running."""
-    from infra.postgres.migrate import migrate  # noqa: PLC0415 - slow to import, and rarely needed
-
     migrate(owner_url, schema=schema)
     _grant(owner_url, schema)
 

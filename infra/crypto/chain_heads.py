@@ -19,6 +19,7 @@ from typing import BinaryIO, Final
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+lazy from joserfc.jwk import thumbprint
 
 from infra.crypto.own_keys import OwnKey, decode_base64url
 
@@ -69,8 +70,6 @@ def verifies(
     content: bytes, signature: bytes, kid: str, public_jwks: Mapping[str, Mapping[str, str]]
 ) -> bool:
     """Verify a signature by the key `kid`; the key's thumbprint is recomputed and must equal `kid`."""
-    from joserfc.jwk import thumbprint  # noqa: PLC0415 - slow to import, and few commands verify
-
     jwk = public_jwks.get(kid)
     if jwk is None or thumbprint({"kty": "OKP", "crv": "Ed25519", "x": jwk["x"]}) != kid:
         return False

@@ -12,6 +12,7 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+lazy from joserfc.jwk import thumbprint
 
 _PUBLIC_MEMBERS: Final = ("kty", "crv", "x", "kid", "use", "alg")
 
@@ -90,8 +91,6 @@ def encode_base64url(raw: bytes) -> str:
 
 def _from_private(use: KeyUse, private: bytes) -> OwnKey:
     """Derive the whole JWK from the private key, so that its stored fields can be checked against it."""
-    from joserfc.jwk import thumbprint  # noqa: PLC0415 - slow to import, and few commands read a key
-
     key_class = Ed25519PrivateKey if use is KeyUse.SIGN else X25519PrivateKey
     public = key_class.from_private_bytes(private).public_key().public_bytes_raw()
     public_jwk = {"kty": "OKP", "crv": _CURVE[use], "x": encode_base64url(public)}

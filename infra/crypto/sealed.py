@@ -7,13 +7,13 @@ before any cryptography runs, so a token cannot select another algorithm, compre
 
 import json
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy from joserfc import jwe
+lazy from joserfc.errors import JoseError
+lazy from joserfc.jwk import OKPKey
 
 from infra.crypto.own_keys import decode_base64url
-
-# The functions import joserfc late: that is slow, and most commands import this module without using it.
-if TYPE_CHECKING:
-    from joserfc.jwk import OKPKey
 
 ALGORITHM: Final = "ECDH-ES"
 ENCRYPTION: Final = "A256GCM"
@@ -61,9 +61,6 @@ class Opener:
         Raises:
             SealedRefused: an unsupported format, an unknown key, or tampered with.
         """
-        from joserfc import jwe  # noqa: PLC0415
-        from joserfc.errors import JoseError  # noqa: PLC0415
-
         kid = _validate(token)
         key = self._keys.get(kid)
         if key is None:
@@ -85,8 +82,6 @@ def seal(payload: Mapping[str, object], public_jwk: Mapping[str, str]) -> str:
         payload: `shop_id`, `event_id` and the fields that the event's type asks for.
         public_jwk: The X25519 key from `holdfast keys public`.
     """
-    from joserfc import jwe  # noqa: PLC0415
-
     header: dict[str, Any] = {"alg": ALGORITHM, "enc": ENCRYPTION, "kid": public_jwk["kid"]}
     public = {name: public_jwk[name] for name in ("kty", "crv", "x")}
     return jwe.encrypt_compact(
@@ -98,8 +93,6 @@ def seal(payload: Mapping[str, object], public_jwk: Mapping[str, str]) -> str:
 
 
 def _import_key(jwk: Mapping[str, str]) -> OKPKey:
-    from joserfc.jwk import OKPKey  # noqa: PLC0415
-
     return OKPKey.import_key({name: jwk[name] for name in ("kty", "crv", "x", "d") if name in jwk})
 
 

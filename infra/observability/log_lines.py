@@ -15,6 +15,8 @@ import threading
 from collections.abc import Callable
 from typing import TextIO
 
+lazy from infra.observability.metrics import LOG_LINES_LOST
+
 # How long a line waits for a slow reader. While lines are being lost, further lines do not wait.
 READER_SECONDS = 1.0
 # A pipe that poll() calls writable takes this much without blocking (PIPE_BUF on Linux).
@@ -64,8 +66,6 @@ class LineWriter:
 
     def _lose(self) -> None:
         self._unreported += 1
-        from infra.observability.metrics import LOG_LINES_LOST  # noqa: PLC0415 - an operator's command has none
-
         LOG_LINES_LOST.inc()
 
     def _put(self, line: str) -> bool:

@@ -16,6 +16,7 @@ from urllib.parse import quote
 
 import structlog
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
+lazy import httpx
 
 from infra.tls import http_target
 from workers.payout.instructions import (
@@ -158,8 +159,6 @@ class HttpBank:
     """
 
     def __init__(self, base_url: str, *, timeout_s: float) -> None:
-        import httpx  # noqa: PLC0415 - slow to import, and few commands call the bank
-
         self._timeout_s = timeout_s
         base_url, context = http_target(base_url)
         self._client = httpx.Client(
@@ -288,8 +287,6 @@ class HttpBank:
     def _exchange(
         self, method: str, path: str, *, body: bytes | None = None, headers: dict[str, str] | None = None
     ) -> _Response:
-        import httpx  # noqa: PLC0415 - see `__init__`
-
         deadline = time.monotonic() + 2 * self._timeout_s
         received = bytearray()
         try:

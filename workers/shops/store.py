@@ -9,6 +9,7 @@ from typing import Final, Literal
 from sqlalchemy import Connection, text
 
 from ledger.ids import SellerId, ShopId
+lazy from accounting.actions.store import call
 
 # For a row of `shops`: `active`, `suspended`, or `closing`, which is active but takes no new orders.
 SHOP_STATE: Final = "CASE WHEN state = 'active' AND closing_since IS NOT NULL THEN 'closing' ELSE state END"
@@ -42,8 +43,6 @@ def change_state(connection: Connection, shop_id: ShopId, state: Literal["active
 
 def suspend_shop(connection: Connection, shop_id: ShopId, *, by: str, why: str) -> bool:
     """Suspend a shop under the operator's own login, and log it; False if it is already suspended."""
-    from accounting.actions.store import call  # noqa: PLC0415 - it imports the tables
-
     function = text("SELECT suspend_shop(:shop, :by, :why)")
     return bool(call(connection, function, {"shop": shop_id, "by": by, "why": why}))
 

@@ -2,6 +2,8 @@
 
 import typer
 
+lazy from holdfast.console.server import main
+
 
 def console() -> None:
     """
@@ -9,6 +11,4 @@ def console() -> None:
 
     Operators log in with their own database logins. The login in HOLDFAST_DATABASE_URL is not used.
     """
-    from holdfast.console.server import main  # noqa: PLC0415 - `holdfast --help` needs no web server
-
     raise typer.Exit(main())

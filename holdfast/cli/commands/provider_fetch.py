@@ -21,6 +21,7 @@ from holdfast.cli.output import print_json, print_line
 from holdfast.environment import Environment
 from infra import settings
 from infra.files import BadText, read_text
+lazy from banks.settlements.adyen_api import fetch_batches
 
 _MAX_KEY_BYTES = 4096
 
@@ -58,8 +59,6 @@ def fetch_reports(
     else:
         if since is not None or not merchant_account or first_batch is None:
             raise BadUsage("--format adyen needs --merchant-account and --first-batch, and takes no --since")
-        from banks.settlements.adyen_api import fetch_batches  # noqa: PLC0415 - httpx is slow to import
-
         download = partial(fetch_batches, merchant_account=merchant_account, first_batch=first_batch)
     try:
         with fetching(name, into) as fetch:

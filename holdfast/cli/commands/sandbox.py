@@ -18,6 +18,7 @@ from holdfast.sandbox.errors import DISK_IS_FULL, LocalServiceError
 from holdfast.sandbox.installation import Installation, installations, local_folder, shown_path
 from holdfast.sandbox.services import stop_abandoned_runs
 from holdfast.sandbox.status import Status, read_status
+lazy from holdfast.sandbox.demo.run import run_demo
 
 
 @example("--keep")
@@ -31,8 +32,6 @@ def demo(
     ] = False,
 ) -> None:
     """Run a demo on temporary local servers: 2,000 orders from payment to payout, then an audit."""
-    from holdfast.sandbox.demo.run import run_demo  # noqa: PLC0415 - no other command needs its imports
-
     silence_logs()
     with _reporting_failures():
         raise typer.Exit(run_demo(bank_files=bank_files, keep=keep))

@@ -59,6 +59,7 @@ from workers.query.receipts.settlements import find_waiting_for_deductions
 from workers.query.records.cases import notices_of_sql
 from workers.query.records.freezes import Freeze, FreezeCause, find_freezes
 from workers.query.records.order_content import OrderContent, content_sql
+lazy from workers.payout.withdrawals.reviews.store import read_warnings
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
 _OVERDUE_SECONDS: Final = 900
@@ -545,9 +546,6 @@ def _read_withdrawals(
     ]
     if not for_operators:
         return statuses
-    # Imported late: it loads the broker's client and the schemas, which a list of orders does not need.
-    from workers.payout.withdrawals.reviews.store import read_warnings  # noqa: PLC0415
-
     in_review = {answer.end_to_end_id for answer in answers if answer.awaits_review}
     waiting = [
         withdrawal.payout_id

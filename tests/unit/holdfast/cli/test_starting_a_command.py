@@ -180,3 +180,51 @@ def test_help_from_stored_summaries_equals_help_from_loaded_commands(
     expected = capsys.readouterr().out
     assert cli.main(["--help"]) == 0
     assert capsys.readouterr().out == expected, "run `make contract`"
+
+
+def _run_after_command(arguments, statements):
+    """Run `main` as the `holdfast` program does, and then more code in its process."""
+    script = f"import sys; from holdfast.cli import app as cli; sys.argv[1:] = {arguments}; cli.main()"
+    return subprocess.run(
+        [sys.executable, "-c", f"{script}; print('---'); {statements}"],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+
+
+def test_command_imports_only_what_it_uses():
+    imported = _run_after_command(["clawback", "add", "--help"], "print(*sys.modules)").stdout.split()
+    assert "workers.escrow.clawbacks.commands" in imported
+    assert "sqlalchemy" not in imported
+
+
+@pytest.mark.parametrize("command", ["worker", "run", "console"])
+def test_services_import_eagerly(command):
+    assert _run_after_command([command, "--help"], "print(sys.get_lazy_imports())").stdout.endswith(
+        "normal\n"
+    )
+
+
+def test_module_that_is_imported_during_a_command_logs_nothing():
+    ran = _run_after_command(["--version"], "from workers.relay.reconciler import log; log.error('noise')")
+    assert ran.stdout.endswith("---\n")
+    assert ran.stderr == ""
+
+
+def test_lazy_imports_still_teach_psycopg_the_arrays():
+    statements = "import infra.postgres.engine; print('infra.postgres.arrays' in sys.modules)"
+    assert _run_after_command(["--version"], statements).stdout.endswith("True\n")
+
+
+def test_every_command_has_the_same_help_with_lazy_imports():
+    statements = (
+        "import typer.main; pending = [typer.main.get_command(cli.build_app())]\n"
+        "for command in pending:\n"
+        "    pending += getattr(command, 'commands', {}).values()\n"
+        "    print(command.name, command.help, [(p.opts, p.help, p.required) for p in command.params])"
+    )
+    eager = _printed_by(f"from holdfast.cli import app as cli; {statements}")
+    lazy = _run_after_command(["--version"], statements).stdout.partition("---\n")[2]
+    assert len(eager) > 200
+    assert lazy.splitlines() == eager
