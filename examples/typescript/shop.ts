@@ -3,6 +3,8 @@
 //
 //   npm ci && npm run build && npm start
 //
+// TypeScript 7 compiles it. The generator needs the compiler API of TypeScript 6, so package.json has both.
+//
 // It needs SHOP_API_URL, SHOP_API_KEY, WEBHOOK_SECRET and WEBHOOK_PORT, and HOLDFAST_BANK_URL of the simulated
 // bank. The shop's reference prefix is its id in capitals.
 

@@ -1,4 +1,8 @@
-"""The served OpenAPI document, seen from outside: a validator, a fuzzer, a generated client and curl."""
+"""
+The served OpenAPI document, seen from outside: a validator, a fuzzer and curl.
+
+A generated client is in test_http_examples.py.
+"""
 
 import json
 import os
@@ -90,34 +94,6 @@ def test_generated_requests_get_documented_responses(system, api, tmp_path):
         folder=tmp_path,
     )
     assert re.search(r"Tested: [34]\d", printed), printed
-
-
-CLIENT = """
-import os
-from generated.api_config import APIConfig
-from generated.models import OrderPaid
-from generated.services import events_service, queries_service, requests_service
-
-# This generator sends null for unset fields.
-config = APIConfig(base_path=os.environ["URL"], access_token=os.environ["KEY"])
-order = OrderPaid.model_validate_json(os.environ["ORDER"])
-held = requests_service.order_paid(Idempotency_Key="e-1", data=order, api_config_override=config)
-status = queries_service.get_order(order_id=order.order_id, api_config_override=config)
-page = events_service.get_events(api_config_override=config)
-print(type(held).__name__, held.data.holds[0].amount, status.data.state, type(page).__name__)
-"""
-
-
-@pytest.mark.release
-def test_a_generated_client_pays_and_reads(system, api, document, tmp_path):
-    shop, _ = an_http_shop(system, api)
-    (tmp_path / "openapi.json").write_text(json.dumps(document))
-    run("openapi-python-generator", "--formatter", "none", "openapi.json", "generated", folder=tmp_path)
-    order = json.dumps(shop.order())
-    # This client does not repeat a request after a 202, so it gets an API with the default wait.
-    with running_api(system, tmp_path) as usual:
-        printed = run("python", "-c", CLIENT, folder=tmp_path, URL=usual.url, KEY=shop.key, ORDER=order)
-    assert printed.split() == ["OrderHeldEvent", "10000", "held", "EventPage"]
 
 
 def test_documented_examples_pay_dispute_and_refund_an_order_with_curl(system, api, tmp_path):
