@@ -32,6 +32,7 @@ from hypothesis import Phase, settings
 REQUIRED_PERCENT = 90
 RULES = (
     "ledger/**/*.py",
+    "accounting/cards/orders.py",
     "accounting/safeguarding/decisions.py",
     "workers/payout/withdrawals/terms.py",
     *(
@@ -43,13 +44,15 @@ RULES = (
 UNIT_TESTS = Path("tests/unit")
 # The tests of a/x.py are in a/test_x.py under UNIT_TESTS, and in these files.
 EXTRA_TESTS = {
+    "accounting/cards/orders.py": ["workers/payment/settlements/test_order_decisions.py"],
+    "ledger/cards/notices.py": ["workers/escrow/notices/test_decisions.py"],
     "ledger/cards/outlook.py": [
         "ledger/cards/test_unnamed_losses.py",
         "workers/escrow/notices/test_when_freezes_end.py",
     ],
     "ledger/cards/totals.py": ["ledger/cards/test_unnamed_losses.py"],
     "ledger/commission.py": ["ledger/test_named_fees.py"],
-    "workers/escrow/clawbacks/decisions.py": ["ledger/test_named_fees.py"],
+    "ledger/released_share.py": ["ledger/test_named_fees.py", "workers/escrow/clawbacks/test_decisions.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
     "workers/escrow/notices/decisions.py": ["ledger/cards/test_unnamed_losses.py"],
     "workers/payout/withdrawals/batches/decisions.py": [

@@ -20,8 +20,8 @@ from ledger.cards.cases import (
     deduct_assignments,
     reduce_lines,
 )
+from ledger.cards.notices import Notice, decide_cases
 from schemas.notices import OUTCOMES_OF_KIND
-from workers.escrow.notices.decisions import Notice, decide_cases
 
 # Their order differs between collations.
 SELLERS = ("B", "a", "c")

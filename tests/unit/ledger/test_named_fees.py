@@ -11,7 +11,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from ledger.commission import Commission, fee_of_portion
-from workers.escrow.clawbacks.decisions import ReleasedShare
+from ledger.released_share import ReleasedShare
 
 POSTAGE = Commission(108_00, 0, 18_00)
 TWO_RATES = Commission(100_00, 0, 12_50)

@@ -14,6 +14,8 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, money
+from accounting.cards.order_store import find_orders
+from accounting.cards.orders import CardOrder
 from accounting.errors import CommandFailed
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
@@ -42,8 +44,7 @@ from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.payment.orders.store import find_order_currency
 from workers.payment.settlements.handlers import resume_settlements
 from workers.payment.settlements.order_booking import BookingCause, OrderBooking, emit_refund_failed
-from workers.payment.settlements.order_decisions import CardOrder
-from workers.payment.settlements.store import find_orders, has_open_refund_line
+from workers.payment.settlements.store import has_open_refund_line
 from workers.payout.refunds import card_store
 from workers.payout.refunds.card_store import CardPart
 from workers.payout.refunds.commands import RefundCommand

@@ -8,6 +8,7 @@ assignment. A dispute from before release 0.6 has none, and directs nothing.
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
+from accounting.cards.order_store import find_orders
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import find_disputes_direct_since
@@ -22,7 +23,6 @@ from workers.escrow.disputes.decisions import ProtectedHold
 from workers.escrow.disputes.store import DisputedOrder
 from workers.messages import SettleClawbacks
 from workers.ordering.replay_store import find_replay_position
-from workers.payment.settlements.store import find_orders
 
 
 def record_opening(

@@ -11,22 +11,22 @@ from dataclasses import replace
 from typing import NamedTuple
 from uuid import UUID
 
+from accounting.cards.orders import CardOrder
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.cards.refunds import SellerLoss, divide_refunds
 from ledger.cards.totals import divide_chargeback
 from ledger.ids import SellerId
+from ledger.released_share import ReleasedShare
 from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
-from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.clawbacks.part_store import AdjustableHold, PartialChargebackOrder, find_last_reasons
 from workers.escrow.clawbacks.sharing import Allocation, clawback_of, put_back, take_from_hold
 from workers.escrow.clawbacks.store import ActiveClawback, Clawback, find_chargeback_clawbacks
 from workers.escrow.holds.resume import resume_orders, set_timer
 from workers.escrow.holds.store import find_release_times
 from workers.payment.orders.store import mark_card_chargebacks_allocated
-from workers.payment.settlements.order_decisions import CardOrder
 
 
 class SellerAndFee(NamedTuple):

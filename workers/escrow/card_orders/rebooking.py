@@ -14,6 +14,8 @@ from uuid import UUID
 
 from msgspec import structs
 
+from accounting.cards.order_store import find_orders
+from accounting.cards.orders import CardOrder
 from accounting.journal.debts import lock_debts
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.postings import lock_available
@@ -31,8 +33,6 @@ from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClawbacks, UpdateCases
 from workers.payment.settlements.order_booking import BookingCause, OrderBooking
-from workers.payment.settlements.order_decisions import CardOrder
-from workers.payment.settlements.store import find_orders
 
 # The `reason` of `order.unfunded` when sellers take over a loss from the shop.
 _REASON: Final = "loss_assigned"

@@ -9,20 +9,20 @@ from collections.abc import Sequence
 from dataclasses import replace
 from uuid import UUID
 
+from accounting.cards.order_store import find_orders
+from accounting.cards.orders import CardOrder
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.ids import SellerId, derive_id
+from ledger.released_share import ReleasedShare
 from ledger.states import HoldState
 from workers.escrow.card_orders.losses import Losses, SellerAndFee
-from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundOf
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import mark_backing, write_refunded
 from workers.payment.settlements.order_booking import BookingCause, OrderBooking
-from workers.payment.settlements.order_decisions import CardOrder
-from workers.payment.settlements.store import find_orders
 
 
 def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder) -> Takeover | None:

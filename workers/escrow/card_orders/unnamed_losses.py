@@ -8,13 +8,13 @@ from collections.abc import Collection, Iterable, Mapping
 
 from sqlalchemy import Connection
 
+from accounting.cards.orders import CardOrder
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.cards.totals import find_unnamed_loss
 from workers.escrow.card_orders import store, unnamed_loss_store
 from workers.escrow.card_orders.store import Loss
 from workers.escrow.card_orders.unnamed_loss_store import ListedLoss
 from workers.escrow.disputes.case_store import CaseFreeze, find_freezes
-from workers.payment.settlements.order_decisions import CardOrder
 
 
 def find_exempt_cases(losses: Mapping[str, Loss], freezes: Iterable[CaseFreeze]) -> set[str]:

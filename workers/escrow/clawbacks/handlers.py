@@ -5,6 +5,7 @@ from uuid import UUID
 
 import structlog
 
+from accounting.cards.orders import CardOrder
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
@@ -21,7 +22,6 @@ from workers.escrow.disputes.store import lock_orders
 from workers.escrow.holds.resume import resume_orders
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClawbacks
-from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_reversed_orders
 from workers.payout.refunds.netting import reverse_netting
 from workers.payout.refunds.store import find_over_netted

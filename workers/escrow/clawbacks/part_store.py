@@ -8,13 +8,16 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.facts import left_of_refund_sql
-from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, manual_clawbacks_sql, unrecovered_sql
+from accounting.journal.debts import CHARGEBACKS
+from accounting.journal.hold_shares import (
+    as_released_share,
+    released_share_sql,
+)
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
 from ledger.ids import OrderId
-from workers.escrow.clawbacks.decisions import ReleasedShare
-from workers.escrow.holds.commission_store import as_commission, commission_sql
+from ledger.released_share import ReleasedShare
 from workers.payout.refunds.store import UnsentPart
 
 
@@ -146,16 +149,13 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
             taken_back_minor=row.taken_back_minor,
             fee_minor=row.fee_minor,
             is_disputed=row.is_disputed,
-            share=ReleasedShare(
-                int(row.unrecovered), int(row.fee_to_return), as_commission(row.commission), int(row.manual)
-            ),
+            share=as_released_share(row),
             clawbacks=row.clawbacks,
             parts=row.parts,
         )
         for row in connection.execute(
             text(f"""
-                SELECT h.*, {unrecovered_sql("h")} AS unrecovered, {fee_to_return_sql("h")} AS fee_to_return,
-                       {commission_sql("h")} AS commission, {manual_clawbacks_sql("h")} AS manual,
+                SELECT h.*, {released_share_sql("h")},
                        EXISTS (SELECT FROM dispute_holds AS f
                                JOIN disputes AS d ON d.dispute_key = f.dispute_key AND d.state = 'open'
                                WHERE f.hold_id = h.hold_id) AS is_disputed,

@@ -14,9 +14,14 @@ from accounting.journal.debts import (
     fee_to_return_sql,
     left_to_claw_back_sql,
     makes_a_clawback_sql,
-    manual_clawbacks_sql,
     taken_off_sql,
     unrecovered_sql,
+)
+from accounting.journal.hold_shares import (
+    as_commission,
+    as_released_share,
+    commission_sql,
+    released_share_sql,
 )
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
@@ -24,8 +29,7 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import claims, holds, payments, receivables, sellers
 from ledger.ids import OrderId, SellerId, ShopId, derive_id
-from workers.escrow.clawbacks.decisions import ReleasedShare
-from workers.escrow.holds.commission_store import as_commission, commission_sql
+from ledger.released_share import ReleasedShare
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,13 +87,12 @@ def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
     """Read what is left of a locked, released hold."""
     row = connection.execute(
         text(f"""
-            SELECT {unrecovered_sql("h")} AS seller, {fee_to_return_sql("h")} AS fee,
-                   {commission_sql("h")} AS commission, {manual_clawbacks_sql("h")} AS manual
+            SELECT {released_share_sql("h")}
             FROM holds AS h WHERE h.hold_id = :id
         """),
         {"id": hold_id},
     ).one()
-    return ReleasedShare(int(row.seller), int(row.fee), as_commission(row.commission), int(row.manual))
+    return as_released_share(row)
 
 
 def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) -> list[Clawback]:

@@ -7,9 +7,9 @@ from uuid import UUID
 
 from ledger.commission import fee_of_portion
 from ledger.ids import SellerId
+from ledger.released_share import ReleasedShare
 from ledger.states import HoldState
 from schemas.reasons import Reason
-from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.refusals import Refused
 
 # Money that is still protected: a dispute may freeze it, a refund may take from it.

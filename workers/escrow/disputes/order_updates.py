@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import datetime
 from uuid import UUID
 
+from accounting.cards.order_store import find_orders
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.asked_again import copy_id
 from infra.messaging.inbox import change_answers
@@ -23,7 +24,6 @@ from workers.escrow.disputes.working_set import WorkingSet, order_key, reject
 from workers.escrow.holds.resume import set_timers
 from workers.escrow.holds.store import find_release_times, mark_delivered
 from workers.payment.orders.store import mark_cancelled
-from workers.payment.settlements.store import find_orders
 from workers.payout.refunds.store import cancel_refunds
 from workers.refusals import Refused
 

@@ -1,24 +1,11 @@
 """SQL for a hold's commission; `ledger.commission` has the rule."""
 
-from collections.abc import Sequence
-from typing import Any
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from accounting.facts import left_of_hold_sql
-from ledger.commission import Commission
 from ledger.money import BASIS_POINTS
-
-
-def commission_sql(hold: str) -> str:
-    """SQL for one column with all fields of the hold's `Commission`; `as_commission` reads it."""
-    return f"ARRAY[{', '.join(f'{hold}.{name}' for name in Commission.__struct_fields__)}]"
-
-
-def as_commission(values: Sequence[Any]) -> Commission:
-    """Build a `Commission` from the column of `commission_sql`."""
-    return Commission(**dict(zip(Commission.__struct_fields__, values, strict=True)))
 
 
 def commission_ceiling_sql(hold: str) -> str:

@@ -17,6 +17,7 @@ from accounting.facts import (
     is_unsent_refund_sql,
     owes_money_sql,
 )
+from accounting.journal.hold_shares import commission_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
@@ -26,7 +27,6 @@ from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from ledger.commission import Commission
 from ledger.ids import ShopId, each_once
 from ledger.states import HoldState
-from workers.escrow.holds.commission_store import commission_sql
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
 from workers.escrow.holds.release_conditions_store import (

@@ -13,10 +13,12 @@ from functools import partial
 from typing import Final
 from uuid import UUID
 
+from accounting.cards.order_store import find_orders
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
 from ledger.cards.cases import CaseKind, CaseOutcome
+from ledger.cards.notices import began_with_other_events, decide_cases, find_naming_notice, find_stranger
 from ledger.ids import SellerId, key_id
 from schemas.notices import NoticeReported
 from schemas.outgoing import NoticeAccepted, NoticeRejected
@@ -30,18 +32,11 @@ from workers.escrow.disputes import store as dispute_store
 from workers.escrow.disputes.decisions import ProtectedHold
 from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.notices import store
-from workers.escrow.notices.decisions import (
-    began_with_other_events,
-    decide_cases,
-    find_naming_notice,
-    find_stranger,
-    refuse_notice,
-)
+from workers.escrow.notices.decisions import refuse_notice
 from workers.escrow.notices.freezes import update_freezes
 from workers.messages import UpdateCases
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.store import EventKey, find_card_order
-from workers.payment.settlements.store import find_orders
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events, refuse_keeping_key
 

@@ -14,12 +14,12 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import card_notices, payments, shops
 from ledger.cards.cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
+from ledger.cards.notices import Notice
 from ledger.ids import ShopId, key_id
 from schemas.notices import NoticeReported
 from workers.business_keys import OrderKey
 from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.holds.release_conditions_store import is_early_notice_sql
-from workers.escrow.notices.decisions import Notice
 
 # The shop, its provider, and the provider's reference of the payment.
 CardPaymentKey = tuple[ShopId, str, str]

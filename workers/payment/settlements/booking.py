@@ -9,6 +9,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from uuid import UUID
 
+from accounting.cards.order_store import find_orders
+from accounting.cards.orders import CardOrder
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_MATCH
@@ -32,7 +34,7 @@ from workers.payment.settlements.decisions import (
     ways_to_pay,
 )
 from workers.payment.settlements.order_booking import BookingCause, OrderBooking
-from workers.payment.settlements.order_decisions import CardOrder, OrderChange
+from workers.payment.settlements.order_decisions import OrderChange
 from workers.payment.settlements.records import BankEntry, StoredLine
 from workers.payment.statement_entries import store as entry_store
 from workers.payment.statement_entries.decisions import OpenCredit, OpenDebit, Reversal
@@ -152,7 +154,7 @@ def _apply_lines(
     lines = store.find_open_lines(connection, shop_id, currency, for_lines=for_lines)
     if not lines:
         return False
-    orders = store.find_orders(connection, {line.payment_id for line in lines if line.payment_id})
+    orders = find_orders(connection, {line.payment_id for line in lines if line.payment_id})
     # Decide without locks first: lines may wait for weeks, and every overdue scan tries them.
     # For a batch of late orders, a lower bound that does not read the shop's other holds is often enough.
     for among in (None,) if for_lines is None else (list(orders), None):
@@ -168,7 +170,7 @@ def _apply_lines(
     payment_ids = _lock_orders(work, [change.order.payment_id for change in draft.orders])
     for payment_id in payment_ids:
         del orders[payment_id]
-    orders |= store.find_orders(connection, payment_ids)
+    orders |= find_orders(connection, payment_ids)
     lock_platform_balance(connection, shop_id, currency)
     plan = decide_lines(lines, orders, _read_cover(work, shop_id, currency, among), only=set(payment_ids))
     booking = _Booking(work, shop_id, currency)
@@ -254,7 +256,7 @@ class FundingByCommission:
             shop_id = self._shop_id
             currency = self._currency
             lines = store.find_open_lines(connection, shop_id, currency)
-            orders = store.find_orders(connection, {line.payment_id for line in lines if line.payment_id})
+            orders = find_orders(connection, {line.payment_id for line in lines if line.payment_id})
             lock_platform_balance(connection, shop_id, currency)
             self._read = lines, orders, _read_cover(self._work, shop_id, currency, None)
         lines, orders, cover = self._read
@@ -339,7 +341,7 @@ class _Booking:
             if line.fee_minor and not line.is_fee_open:
                 self._move_fee(line, is_open=True)
         payment_ids = _lock_orders(self._work, sorted(funded))
-        orders = store.find_orders(self._work.connection, payment_ids)
+        orders = find_orders(self._work.connection, payment_ids)
         by_totals = {order.payment_id for order in orders.values() if order.follows_totals}
         for line in store.find_applied_lines(self._work.connection, payment_ids):
             if line.payment_id in by_totals or not line.settles_refund:

@@ -14,6 +14,7 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.cards.order_store import find_orders
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from banks.ibans import check_iban
@@ -399,7 +400,7 @@ class ResolveLine(Command):
         )
         # Ask the rules that will book it. A refusal rolls the assignment back.
         lines = store.find_open_lines(connection, provider.shop_id, currency, for_lines=[line.line_key])
-        orders = store.find_orders(connection, {other.payment_id for other in lines if other.payment_id})
+        orders = find_orders(connection, {other.payment_id for other in lines if other.payment_id})
         plan = decide_lines(lines, orders, Cover(_UNLIMITED_MINOR, _UNLIMITED_MINOR, _UNLIMITED_MINOR))
         if any(other.line_key == line.line_key for other in plan.to_waiting):
             return kind

@@ -13,11 +13,12 @@ from datetime import timedelta
 from typing import Final
 from uuid import UUID
 
+from accounting.cards.orders import CardOrder
 from ledger.cards.totals import Position, decide_position
 from ledger.states import LineState
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.cover import Cover
-from workers.payment.settlements.order_decisions import CardOrder, OrderChange, change_order
+from workers.payment.settlements.order_decisions import OrderChange, change_order
 from workers.payment.settlements.records import BankEntry, Provider, Settlement, StoredLine, UnnamedCredit
 
 # How far a credit's booking may be from its report's arrival, if only a text connects them.

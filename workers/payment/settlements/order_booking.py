@@ -13,6 +13,7 @@ from uuid import UUID
 
 from msgspec import structs
 
+from accounting.cards.orders import CardOrder
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
@@ -27,7 +28,7 @@ from workers.escrow.holds.resume import resume_orders
 from workers.messages import SettleClawbacks, UpdateCases
 from workers.payment.orders.store import CardFunding, CardPosition, write_card_funding, write_card_positions
 from workers.payment.settlements import store
-from workers.payment.settlements.order_decisions import CardOrder, OrderChange
+from workers.payment.settlements.order_decisions import OrderChange
 from workers.payment.statement_entries.store import find_emitted
 from workers.payout.refunds import card_store
 from workers.payout.refunds import store as refund_store

@@ -1,24 +1,16 @@
 """SQL for payment providers, their settlements and lines, and what the lines moved on orders."""
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from msgspec import convert
 from sqlalchemy import Connection, Row, insert, select, text, update
 
-from accounting.facts import (
-    credited_sql,
-    is_unfunded_sql,
-    is_unsent_refund_sql,
-    left_of_hold_sql,
-    left_of_refund_sql,
-    owes_money_sql,
-)
-from accounting.journal.card_refunds import open_sql, reimbursed_sql
+from accounting.cards.order_store import APPLIED_TO_PAYMENT
+from accounting.cards.order_store import find_orders as find_orders  # noqa: PLC0414 - exported
+from accounting.cards.orders import CardOrder
 from accounting.reconciliation.other_reference_store import named_orders_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import (
@@ -37,14 +29,10 @@ from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.sweep_marks import Window
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
-from ledger.cards.cases import Case
-from ledger.cards.outlook import Outlook
-from ledger.cards.totals import Position, Share, Totals, decide_position
-from ledger.ids import SellerId, ShopId
+from ledger.ids import ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.business_keys import ShopCurrency
-from workers.payment.settlements.order_decisions import CardOrder, add_lines
 from workers.payment.settlements.records import (
     BankEntry,
     Provider,
@@ -494,12 +482,6 @@ def find_line(connection: Connection, line_key: UUID) -> StoredLine:
 
 
 _PAYMENTS: Final = lookup_sql("payments", "*", {"payment_id": _IDS})
-_APPLIED_TO_PAYMENT: Final = f"""
-    FROM settlement_lines
-    WHERE (provider, order_reference) = (p.provider, p.provider_reference)
-      AND {filter_sql("state = 'applied' AND gross_minor <> 0 AND kind <> 'reserve' AND NOT is_for_shop")}
-      AND NOT cancels_out
-"""
 
 
 def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) -> list[StoredLine]:
@@ -508,211 +490,10 @@ def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) ->
         connection.execute(
             text(f"""
                 SELECT {_LINE_COLUMNS} FROM ({_PAYMENTS}) AS p
-                CROSS JOIN LATERAL (SELECT * {_APPLIED_TO_PAYMENT} {FENCE}) AS l {_SETTLEMENT_OF_LINE}
+                CROSS JOIN LATERAL (SELECT * {APPLIED_TO_PAYMENT} {FENCE}) AS l {_SETTLEMENT_OF_LINE}
             """),
             {"ids": uuid_array(payment_ids)},
         )
-    )
-
-
-_REFUNDS_OF_PAYMENT: Final = f"""
-    SELECT sum(part.amount_minor - part.cancelled_minor) AS accepted,
-           sum({reimbursed_sql("r", "part")}) AS reimbursed, sum({open_sql("r", "part")}) AS open
-    FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) {FENCE}) AS r
-    CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
-    WHERE p.cancelled_at IS NULL
-"""
-# For each named seller: the split less refunds, and their part of each loss, as booked and as requested.
-_SHARES_OF_PAYMENT: Final = f"""
-    SELECT json_agg(json_build_array(h.seller_id, h.amount_minor, h.amount_minor - (
-               SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
-               FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-               WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
-           ), named.parts) ORDER BY h.seller_id)
-    FROM (
-        SELECT seller_id, json_agg(json_build_array(is_booked, kind, amount, until)) AS parts
-        FROM losses AS l
-        CROSS JOIN LATERAL (VALUES
-            (true, booked_as, CASE WHEN booked_as IS NOT NULL THEN shares END, booked_dispute_shares,
-             booked_card_case),
-            (false, CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END, shares,
-             dispute_shares, card_case)
-        ) AS version(is_booked, state, assigned, directed, reported)
-        CROSS JOIN LATERAL (
-            SELECT seller_id, state AS kind, amount, NULL AS until
-            FROM json_to_recordset(assigned) AS share(seller_id text, amount bigint)
-            UNION ALL
-            -- An assignment replaces the dispute with its id; once that is lost, only for the same seller.
-            SELECT seller_id, coalesce(nullif(kind, 'lost'), state, 'standing'), amount, until
-            FROM json_to_recordset(directed) AS share(seller_id text, kind text, amount bigint, until bigint)
-            WHERE assigned IS NULL OR kind = 'lost'
-              AND seller_id NOT IN (SELECT json_array_elements(assigned) ->> 'seller_id')
-            UNION ALL
-            SELECT part ->> 0, 'case', 0, NULL FROM jsonb_array_elements(reported -> 'shares') AS part
-        ) AS share
-        WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY seller_id
-    ) AS named
-    CROSS JOIN LATERAL (
-        SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
-    ) AS h
-"""
-# Each case as booked and as requested, and its standing assignment. An assignment or a withdrawal with its id
-# removes its shares.
-_CASES_OF_PAYMENT: Final = """
-    SELECT json_agg(json_build_array(
-               CASE WHEN booked_as = 'withdrawn' OR booked_as = 'standing' AND shares IS NOT NULL
-                    THEN booked_card_case - 'shares' ELSE booked_card_case END,
-               CASE WHEN withdrawn_at IS NOT NULL OR shares IS NOT NULL
-                    THEN card_case - 'shares' ELSE card_case END,
-               CASE WHEN withdrawn_at IS NULL THEN shares END) ORDER BY loss_id)
-    FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND card_case IS NOT NULL
-"""
-_ORDERS: Final = f"""
-    SELECT p.payment_id, p.shop_id, p.order_id, p.currency, p.amount_minor, p.card_rest_minor,
-           p.cancelled_at IS NOT NULL AS is_cancelled,
-           {credited_sql("p")} AS credited,
-           p.charged_back_at IS NOT NULL OR p.missing_minor > 0 AS was_reversed,
-           CASE WHEN {is_unfunded_sql("p")} THEN (
-               SELECT sum({left_of_hold_sql("h")} - (
-                   SELECT coalesce(sum(c.taken_minor + c.fee_minor), 0) FROM claims AS c
-                   WHERE c.hold_id = h.hold_id AND c.returned_at IS NULL))
-               FROM holds AS h
-               WHERE h.payment_id = p.payment_id AND {filter_sql("h.state = 'released'")}
-           ) END AS exposed,
-           asked.accepted, asked.reimbursed, asked.open,
-           CASE WHEN asked.open > 0 THEN (
-               SELECT json_agg(json_build_array(refund_key, {left_of_refund_sql("r")})
-                               ORDER BY requested_at, refund_key)
-               FROM refunds AS r WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
-                 AND {filter_sql(f"{is_unsent_refund_sql('r')} AND {owes_money_sql('r')}")}
-           ) END AS refunds,
-           CASE WHEN asked.accepted > 0 THEN (
-               SELECT sum(amount_minor) FROM taken_parts WHERE payment_id = p.payment_id
-                 AND {filter_sql("refund_key IS NOT NULL AND returned_at IS NULL")}
-           ) END AS taken,
-           CASE WHEN coalesce(p.funded_at, p.charged_back_at) IS NOT NULL OR p.card_rest_minor IS NOT NULL
-                THEN (SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT})
-           END AS applied,
-           ({_SHARES_OF_PAYMENT}) AS shares, ({_CASES_OF_PAYMENT}) AS cases
-    FROM ({_PAYMENTS}) AS p CROSS JOIN LATERAL ({_REFUNDS_OF_PAYMENT}) AS asked
-    WHERE p.provider IS NOT NULL AND p.state = 'received'
-"""
-
-
-def find_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, CardOrder]:
-    """Read the card orders among these payments; lock them first to act on the result."""
-    rows = connection.execute(text(_ORDERS), {"ids": uuid_array(payment_ids)}).all()
-    return {row.payment_id: _order(row) for row in rows}
-
-
-def _order(row: Row[Any]) -> CardOrder:
-    applied = tuple(map(tuple, row.applied or ()))
-    reimbursed_minor = int(row.reimbursed or 0)
-    taken_minor = int(row.taken or 0)
-    declared_minor = int(row.accepted or 0) - reimbursed_minor
-    shares = requested = tuple[Share, ...]()
-    if row.shares:
-        shares = tuple(_share(*of_seller, is_booked=True) for of_seller in row.shares)
-        requested = tuple(_share(*of_seller, is_booked=False) for of_seller in row.shares)
-    totals = Totals(
-        amount_minor=row.amount_minor,
-        paid_minor=0,
-        declared_minor=declared_minor,
-        deducted_minor=0,
-        reimbursed_minor=reimbursed_minor,
-        is_cancelled=row.is_cancelled,
-        shares=shares,
-        cases=tuple(convert(booked, Case) for booked, _, _ in row.cases or () if booked),
-    )
-    if applied:
-        totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
-    settled_minor = declared_minor - int(row.open or 0) - taken_minor
-    position = Position(
-        credited_minor=row.credited, settled_minor=settled_minor, rest_minor=row.card_rest_minor or 0
-    )
-    assignments: dict[str, dict[SellerId, int]] = {}
-    for _, case, assigned in row.cases or ():
-        if assigned:
-            assignments[case["case_id"]] = {share["seller_id"]: share["amount"] for share in assigned}
-    return CardOrder(
-        payment_id=row.payment_id,
-        shop_id=row.shop_id,
-        order_id=row.order_id,
-        currency=row.currency,
-        totals=totals,
-        position=position,
-        # An order that pairing has booked changes over as soon as both rules agree on it.
-        follows_totals=row.card_rest_minor is not None
-        or (not taken_minor and position == decide_position(totals)),
-        was_reversed=row.was_reversed,
-        exposed_minor=max(0, int(row.exposed or 0)),
-        refunds=tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
-        taken_from_refunds_minor=taken_minor,
-        applied=applied,
-        requested_shares=requested,
-        requested_cases=tuple(convert(case, Case) for _, case, _ in row.cases or ()),
-        assignments=assignments,
-    )
-
-
-def _share(
-    seller_id: SellerId,
-    split_minor: int,
-    room_minor: int,
-    parts: Sequence[tuple[bool, str, int, int]],
-    *,
-    is_booked: bool,
-) -> Share:
-    losses = [
-        (kind, amount_minor, until_minor)
-        for was_booked, kind, amount_minor, until_minor in parts
-        if was_booked == is_booked
-    ]
-    return Share(
-        seller_id=seller_id,
-        room_minor=room_minor,
-        standing_minor=sum(amount_minor for kind, amount_minor, _ in losses if kind == "standing"),
-        withdrawn_minor=sum(amount_minor for kind, amount_minor, _ in losses if kind == "withdrawn"),
-        disputed_minor=max((amount_minor for kind, amount_minor, _ in losses if kind == "open"), default=0),
-        won=tuple(
-            sorted((amount_minor, until_minor) for kind, amount_minor, until_minor in losses if kind == "won")
-        ),
-        split_minor=split_minor,
-    )
-
-
-_DECLARED_OF_HOLDS: Final = f"""
-    SELECT h.payment_id, h.seller_id, h.amount_minor, declared.requested_minor, declared.resolved_minor
-    FROM ({lookup_sql("holds", "*", {"payment_id": _IDS})}) AS h
-    CROSS JOIN LATERAL (
-        SELECT CAST(coalesce(sum(minor) FILTER (WHERE origin = 'refund'), 0) AS bigint) AS requested_minor,
-               CAST(coalesce(sum(minor) FILTER (WHERE origin <> 'refund'), 0) AS bigint) AS resolved_minor
-        FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (h.shop_id, h.order_id) {FENCE}) AS r
-        CROSS JOIN LATERAL (
-            SELECT amount_minor - cancelled_minor AS minor FROM refund_parts
-            WHERE (refund_key, hold_id) = (r.refund_key, h.hold_id) {FENCE}
-        ) AS part
-    ) AS declared
-    ORDER BY h.seller_id
-"""
-
-
-def find_outlooks(connection: Connection, orders: Mapping[UUID, CardOrder]) -> dict[UUID, Outlook]:
-    """Return what each of these orders needs, beside its totals, to project its report; by payment id."""
-    holds_of: dict[UUID, list[Row[Any]]] = defaultdict(list)
-    for hold in connection.execute(text(_DECLARED_OF_HOLDS), {"ids": uuid_array(orders)}):
-        holds_of[hold.payment_id].append(hold)
-    return {payment_id: _outlook(order, holds_of[payment_id]) for payment_id, order in orders.items()}
-
-
-def _outlook(order: CardOrder, holds: Sequence[Row[Any]]) -> Outlook:
-    return Outlook(
-        rooms_minor={
-            hold.seller_id: hold.amount_minor - hold.requested_minor - hold.resolved_minor for hold in holds
-        },
-        requested_minor={hold.seller_id: hold.requested_minor for hold in holds},
-        resolved_minor={hold.seller_id: hold.resolved_minor for hold in holds},
-        assigned_minor=order.assigned_minor,
     )
 
 

@@ -5,10 +5,11 @@ from typing import Final, NotRequired, TypedDict
 
 from sqlalchemy import Connection, text
 
+from accounting.cards.order_store import find_orders
+from accounting.cards.orders import CardOrder
 from ledger.cards.totals import decide_position
 from ledger.ids import ShopId
-from workers.payment.settlements.order_decisions import CardOrder
-from workers.payment.settlements.store import find_orders, find_paired_reversals
+from workers.payment.settlements.store import find_paired_reversals
 
 # Card disputes that direct nothing, and that no assignment replaces, with what the order's other sellers
 # bear of its chargeback. Those are the sellers outside the dispute, or outside its resolution if it is lost.

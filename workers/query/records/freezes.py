@@ -13,11 +13,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.cards.case_store import find_cases
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
 from ledger.cards.cases import Case, CaseKind, CaseOutcome
 from workers.query.listing.filters import by_ids_sql
-from workers.query.records.cases import find_cases
 from workers.query.records.disputes import awaits_sellers_sql, has_deduction_sql
 
 _FREEZES: Final = text(f"""

@@ -6,16 +6,16 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.cards.case_store import find_cases
+from accounting.cards.order_store import find_orders, find_outlooks
+from accounting.cards.orders import CardOrder
 from infra.postgres.arrays import uuid_array
 from ledger.cards.cases import Case
 from ledger.cards.outlook import Outlook, decide_kept
 from ledger.ids import SellerId
 from ledger.states import HoldState
 from ledger.waiting import OrderState
-from workers.payment.settlements.order_decisions import CardOrder
-from workers.payment.settlements.store import find_orders, find_outlooks
 from workers.query.listing.filters import by_ids_sql
-from workers.query.records.cases import find_cases
 from workers.query.records.status import OrderStatus
 
 _OF_ORDER: Final = "(shop_id, order_id) = (h.shop_id, h.order_id)"

@@ -7,17 +7,18 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, text
 
+from accounting.cards.case_store import find_cases, notices_of_sql
 from accounting.facts import left_of_credit_sql
 from accounting.journal.debts import fee_to_return_sql
+from accounting.journal.hold_shares import as_commission, commission_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import credits_like_sql, named_payment_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.lookups import FENCE, filter_sql
 from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
-from workers.escrow.holds.commission_store import as_commission, commission_sql
 from workers.query.listing.lists import ListFilter
-from workers.query.records.cases import CardCase, describe_case, find_cases, notices_of_sql
+from workers.query.records.cases import CardCase, describe_case
 from workers.query.records.disputes import DISPUTES, Dispute
 from workers.query.records.order_content import OrderContent, content_sql
 

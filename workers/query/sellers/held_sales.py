@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 from sqlalchemy import ARRAY, BigInteger, Connection, RowMapping, func, literal_column, select
 
 from accounting.facts import left_of_hold_sql
+from accounting.journal.hold_shares import as_commission, commission_sql
 from infra.postgres.tables import holds
 from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
-from workers.escrow.holds.commission_store import as_commission, commission_sql
 from workers.query.sellers.sales import Figures
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of
 

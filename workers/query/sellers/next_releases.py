@@ -7,8 +7,8 @@ from datetime import datetime
 from sqlalchemy import Connection, text
 
 from accounting.facts import awaits_delivery_sql
+from accounting.journal.hold_shares import as_commission, commission_sql
 from accounting.journal.postings import SellerCurrency, key_arrays
-from workers.escrow.holds.commission_store import as_commission, commission_sql
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,13 +8,14 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.cards.order_store import find_orders
 from accounting.facts import is_unfunded_sql, left_of_hold_sql
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from workers.payment.settlements.decisions import sum_excess
-from workers.payment.settlements.store import find_open_lines, find_orders
+from workers.payment.settlements.store import find_open_lines
 
 # What the open lines of matched settlements take from each shop that has one which is not in review.
 _COSTS: Final = f"""

@@ -6,11 +6,11 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.cards.case_store import notices_of_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
 from ledger.ids import OrderId, ShopId
 from workers.query.listing.filters import by_ids_sql
-from workers.query.records.cases import notices_of_sql
 from workers.query.trace.history import collect_history, find_events, read_rows, values_of
 from workers.query.trace.timeline import History, Row
 

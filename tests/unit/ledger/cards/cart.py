@@ -4,12 +4,12 @@ from collections import Counter
 
 from msgspec import structs
 
+from accounting.cards.orders import add_lines
 from ledger.cards.cases import Case, CaseKind, CaseOutcome, deduct_assignments
 from ledger.cards.outlook import Outlook
 from ledger.cards.refunds import SellerLoss, divide_refunds
 from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback, find_unnamed_loss
 from workers.escrow.notices.decisions import find_freezing, find_unnamed
-from workers.payment.settlements.order_decisions import add_lines
 
 SPLITS = {"A": 60_00, "B": 40_00}
 

@@ -6,6 +6,7 @@ import random
 import pytest
 
 from accounting.errors import CommandFailed
+from ledger.released_share import ReleasedShare
 from tests.integration.workers.escrow.disputes.fee_support import (
     assert_all_agree,
     move,
@@ -17,7 +18,6 @@ from tests.integration.workers.escrow.disputes.fee_support import (
 from tests.integration.workers.payment.settlements.card_support import emitted, payable, sellers_of
 from workers.escrow.card_orders.commands import CancelRefund
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
-from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.credits.commands import CreditSeller
 
 GOODS = (100_00, 10_00)

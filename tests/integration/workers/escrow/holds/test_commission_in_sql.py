@@ -3,8 +3,9 @@
 from msgspec.structs import asdict
 from sqlalchemy import text
 
+from accounting.journal.hold_shares import commission_sql
 from ledger.commission import Commission
-from workers.escrow.holds.commission_store import commission_ceiling_sql, commission_sql
+from workers.escrow.holds.commission_store import commission_ceiling_sql
 
 # A commission, the refunded amount, and by how much rounding up exceeds the rule's rounding.
 CASES = [

@@ -75,7 +75,7 @@ def set_state(shop, state):
 
 def booking_assigned_cases_whole():
     """Book as release 0.10.0 does."""
-    return patch("workers.payment.settlements.order_decisions.deduct_assignments", lambda cases, _: cases)
+    return patch("accounting.cards.orders.deduct_assignments", lambda cases, _: cases)
 
 
 def test_hold_of_a_lost_dispute_stays_frozen_until_its_chargeback_is_booked(shop, order):

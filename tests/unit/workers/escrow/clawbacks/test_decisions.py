@@ -6,7 +6,8 @@ from hypothesis import strategies as st
 
 from ledger.commission import Commission
 from ledger.money import fee_minor
-from workers.escrow.clawbacks.decisions import ReleasedShare, spread
+from ledger.released_share import ReleasedShare
+from workers.escrow.clawbacks.decisions import spread
 
 places = st.lists(st.integers(0, 10**12), max_size=5)
 

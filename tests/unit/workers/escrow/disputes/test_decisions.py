@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ledger.commission import Commission
+from ledger.released_share import ReleasedShare
 from ledger.states import HoldState
 from schemas.reasons import Reason
-from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.disputes.decisions import (
     Freeze,
     GiveBack,

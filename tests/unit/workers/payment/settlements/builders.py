@@ -7,10 +7,10 @@ from uuid import UUID
 
 from msgspec import structs
 
+from accounting.cards.orders import CardOrder, add_lines
 from ledger.cards.totals import Position, Totals, decide_position
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
-from workers.payment.settlements.order_decisions import CardOrder, add_lines
 from workers.payment.settlements.records import StoredLine
 
 NOW = datetime(2026, 11, 24, tzinfo=UTC)
