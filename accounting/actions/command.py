@@ -60,6 +60,14 @@ class BaseCommand(BaseModel):
     """Its form in the console, if any. The console serves each `Form` in the class's own body."""
     confirms_warnings: ClassVar[bool] = False
     """Whether an operator on a terminal is shown its `WARNING` facts, and asked, before agreeing to it."""
+    may_change: ClassVar[frozenset[str]] = frozenset()
+    """
+    The details of its actions that may differ from its proposal's; a change of any other fails the approval.
+
+    So does a warning that the proposal did not have, unless this includes `WARNING`.
+    """
+    is_compared: ClassVar[bool] = True
+    """False if `may_change` cannot express its rule. It must then check `Context.approved_effect` itself."""
     file_limit: ClassVar[FileLimit] = FileLimit()
     """How much the command line and the console read of its `RawFile`."""
     extra_seconds: ClassVar[float] = 0

@@ -15,6 +15,7 @@ _AMOUNT_KEYS: Final = frozenset(
         "amount",
         "opening",
         "owed",
+        "share",
         "short",
         "netted",
         "surplus",
@@ -110,8 +111,9 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
     details.pop("balances", None)
     details.pop("batch", None)
     details.pop("preview", None)
-    # A dry run has only a placeholder for the approver.
+    # A dry run has only a placeholder for the approver, and a new key gets another id when it is added.
     details.pop("second_operator", None)
+    details.pop("key_id", None)
     return details
 
 
@@ -145,12 +147,12 @@ def _format_payout(recorded: str) -> str:
     return money(int(number), currency) if number.isdigit() else recorded
 
 
-def _as_changes(details: Mapping[str, Any]) -> str:
-    """Write the details as pairs; of old and new settings only those that differ, side by side."""
+def find_changed_settings(details: Mapping[str, Any]) -> dict[str, str] | None:
+    """Return the settings that an action changes, as `10% -> 12%`; None if it records no settings."""
     old = details.get("before")
     new = details.get("after")
     if not (isinstance(old, Mapping) and isinstance(new, Mapping)):
-        return _as_pairs(details)
+        return None
     changed = {}
     for name in {**new, **old}:
         if old.get(name) != new.get(name):
@@ -158,6 +160,14 @@ def _as_changes(details: Mapping[str, Any]) -> str:
                 "not set" if setting is None else str(setting) for setting in (old.get(name), new.get(name))
             )
             changed[name] = " -> ".join(sides)
+    return changed
+
+
+def _as_changes(details: Mapping[str, Any]) -> str:
+    """Write the details as pairs; of old and new settings only those that differ, side by side."""
+    changed = find_changed_settings(details)
+    if changed is None:
+        return _as_pairs(details)
     return _as_pairs(
         changed | {name: value for name, value in details.items() if name not in {"before", "after"}}
     )

@@ -3,8 +3,9 @@ Processes one request at a time: checks roles, applies dual control, and execute
 
 An operator's login can insert any request, so nothing in it is trusted. The command's changes, its output and
 the request's final state commit in one transaction, so a crash leaves all or nothing. A command that needs
-approval gets a dry run that is rolled back: its actions are the preview that the approver sees. A
-`SecondCall` command's first run is committed instead. Either way, only the proposal says who agrees.
+approval gets a dry run that is rolled back: its actions are the preview that the approver sees, and the
+approval fails if they have changed since. A `SecondCall` command's first run is committed instead. Either
+way, only the proposal says who agrees.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -16,7 +17,7 @@ import structlog
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
-from accounting.actions.command import BaseCommand, Content, PagedCommand, Rule
+from accounting.actions.command import WARNING, BaseCommand, Content, PagedCommand, Rule
 from accounting.actions.context import CommandSession, ExecutedProposal
 from accounting.actions.fields import ValidationContext
 from accounting.actions.policy import Actor, Approval, Policy, SecondCall
@@ -25,6 +26,7 @@ from accounting.actions.store import Action
 from accounting.errors import ApprovalRequired, CommandFailed, Deferred, NotYet, one_line
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
+from holdfast.approvals.changes import find_changes
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
@@ -41,6 +43,7 @@ log = structlog.get_logger(__name__)
 # Placeholders for the approver: during a dry run, and in a team of one.
 _PENDING_APPROVER: Final = "(whoever approves)"
 _SINGLE_OPERATOR: Final = "(nobody else: a team of one)"
+_CHANGES_NAMED: Final = 3
 
 
 class _Overtaken(Exception):
@@ -133,7 +136,9 @@ class Executor:
             return
         with self._locked(proposal) as connection:
             if (call := command.policy.second_call) is None:
-                self._write_result(connection, proposal, command.run(session, within=connection, rule=rule))
+                result = command.run(session, within=connection, rule=rule)
+                _require_as_shown(proposal, command, session.actions, result)
+                self._write_result(connection, proposal, result)
             else:
                 self._run_call(connection, proposal, command, call, session, rule=rule)
 
@@ -309,6 +314,26 @@ class Executor:
         if proposal.sealed is None:
             return {}
         return decrypt_files(self._engine, self._vault, proposal.command, bytes(proposal.sealed))
+
+
+def _require_as_shown(
+    proposal: Proposal, command: BaseCommand, actions: Sequence[Action], result: Result
+) -> None:
+    """Refuse an approved command whose effect is not what its proposal showed; the caller rolls it back."""
+    if proposal.effect is None or not actions or not command.is_compared:
+        return
+    changes = list(find_changes(proposal.effect, _as_effect(actions), ignored=command.may_change))
+    if result.warning and not proposal.complained and WARNING not in command.may_change:
+        changes.append(f"it has a new warning: {result.warning}")
+    if not changes:
+        return
+    causes = changes[:_CHANGES_NAMED]
+    if len(changes) > len(causes):
+        causes.append(f"and {len(changes) - len(causes):,} more")
+    raise CommandFailed(
+        f"nothing was done, because what proposal {proposal.proposal_id} showed has changed"
+        f" ({'; '.join(causes)}). If it is still right, propose it again"
+    )
 
 
 def _lacks_role(policy: Policy, actor: Actor) -> CommandFailed:

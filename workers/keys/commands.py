@@ -36,6 +36,8 @@ class RotateKeys(Command):
     )
     example = "--why 'ticket 4711'"
     button = "rotate the keys"
+    # Each run draws other keys, and the options state all that it does.
+    is_compared = False
 
     use: Annotated[
         tuple[KeyUse, ...],

@@ -231,6 +231,9 @@ class RebuildRollup(Command):
 class _ImportTransfer(Command):
     """A command that books a transfer which the bank made but a database restore lost."""
 
+    # A pending transfer may settle meanwhile. `prepare` refuses one that the bank has rejected.
+    may_change = frozenset({"at_bank"})
+
     shop: fields.ShopOption
     dry_run: Annotated[bool, Option(help="Show what would be booked; change nothing.")] = False
     why: fields.RequiredWhyOption

@@ -277,6 +277,7 @@ class RemoveWebhook(Command):
 
     policy = Policy("shop webhook remove", Approval.ONE, area=Area.SETTINGS)
     example = "acme"
+    may_change = frozenset({"events"})
     form = Form("Remove a shop's webhook endpoint")
 
     shop: fields.ShopArgument

@@ -34,6 +34,7 @@ class AddBankFiles(Command):
     policy = Policy("bank files add", Approval.TWO, "adding a bank's file")
     example = "statement.xml --why 'statements up to yesterday'"
     button = "book the statements"
+    is_compared = False
     form = Form(
         "Add a statement",
         "Export it from your online banking, up to yesterday. Days that Holdfast already has are not booked"

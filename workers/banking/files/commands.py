@@ -188,6 +188,8 @@ class ResolveBankFile(Command):
     policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
     example = "HFNR6JLFHCQEWMJW --outcome resend --evidence 'the bank, by letter'"
     button = "resolve the file"
+    # `_require_unpaid` refuses a file that has left `out`, unless the bank has confirmed that it has it.
+    may_change = frozenset({"waits_in_out"})
     form = Form(
         "Resolve a payment file",
         "If the bank has the file, or gets it later, resending or cancelling can pay twice. First delete it"

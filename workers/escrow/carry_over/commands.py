@@ -39,6 +39,8 @@ class CarryOverBalances(Command):
     policy = Policy("shop carry-over", Approval.TWO, "carrying over balances")
     example = "acme mybank 2026-11-23/7 --file balances.csv --why 'ticket 4711'"
     button = "carry the balances over"
+    # The approver sees these as of now.
+    may_change = frozenset({"known", "enrolled"})
 
     shop: fields.ShopArgument
     bank: fields.BankArgument

@@ -41,6 +41,8 @@ class AddClawback(Command):
     policy = Policy("claim add", Approval.TWO_ABOVE_LIMIT, "a clawback")
     example = "--shop acme --seller s-1 --order o-1 --amount '10.50 EUR' --why 'ticket 4711'"
     button = "claw back the money"
+    # The default id has the date of the approval.
+    may_change = frozenset({"claim_id", "id"})
     form = Form(
         "Claw back money",
         "The amount is taken from the seller's withdrawable balance, and any rest becomes a debt. Naming an"
@@ -111,9 +113,11 @@ class AddClawback(Command):
         details = {"claim_id": claim_id, "id": name, "order_id": self.order}
         amount = {"amount": self.amount.minor, "currency": currency}
         if booked is None:
+            # A refund or a chargeback since the proposal may have taken the same money.
+            share = {} if hold is None else {"share": store.find_unrecovered_share(connection, hold.hold_id)}
             booked = self._book(context, claim_id, name, hold)
             owed_minor = int(booked.owed_minor)
-            context.record("claim_added", f"{self.shop}/{self.seller}", details | amount)
+            context.record("claim_added", f"{self.shop}/{self.seller}", details | amount | share)
         else:
             self._refuse_other_content(booked, name)
         what = f"{money(self.amount.minor, currency)} from seller {self.seller} of {self.shop}"

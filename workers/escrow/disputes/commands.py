@@ -1,6 +1,6 @@
 """Operator actions for a shop: import a refund lost in a restore, or decide on a shop's behalf."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Annotated
@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from sqlalchemy import Connection
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import WARNING, Command
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
@@ -20,6 +20,7 @@ from accounting.amounts import AMOUNT_HELP, Amount, money
 from accounting.errors import BadUsage, CommandFailed, NotYet
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
+from ledger.cards.cases import Case
 from ledger.ids import OrderId, SellerId, ShopId, key_id, order_closed_id
 from ledger.states import HoldState
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
@@ -35,10 +36,11 @@ from workers.escrow.disputes.operator_decisions import (
     OPERATORS_PREFIX,
     next_refund_id,
     refuse_card_refund,
+    refuse_changed_shares,
+    refuse_disputed_refund,
     refuse_refunds_since,
     repeat_command,
 )
-from workers.escrow.disputes.operator_store import OrderRefunds
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
@@ -169,6 +171,9 @@ class _DecisionForShop(Command):
 class _RefundingDecision(_DecisionForShop):
     """A decision that can refund a buyer, while the shop may be deciding the same."""
 
+    # It compares these amounts itself, and only those of the sellers that `--part` names.
+    may_change = frozenset({"kept", "earlier_refunds", "provider_total", WARNING})
+
     def _decide(self, context: Context, decision: OperatorDecision) -> bool:
         """Book and log the decision; return False if it is booked already."""
         work = context.work
@@ -184,23 +189,28 @@ class _RefundingDecision(_DecisionForShop):
             raise CommandFailed(f"shop {self.shop} has no order {decision.order_id}")
         if not is_repeat and is_replay_open(connection):
             raise NotYet("lost events are being replayed, and may decide this order: try again afterwards")
+        cases = _find_cases(connection, order)
+        divided = earlier.divide(decision.amounts_minor.keys(), cases)
         if decision.parts and not is_repeat:
-            self._check_refund(context, order, earlier)
+            self._check_refund(context, decision, order, cases, divided.own_minor)
         key = refund_key_of(self.shop, decision.origin, decision.subject_id)
         self._send(work, key, data, is_import=is_repeat)
         if not _is_booked(connection, self.shop, data):
             raise CommandFailed(_describe_rejection(work))
+        kept_minor = _find_kept(connection, order)
         if is_repeat:
             resume_orders(work, [order.payment_id])
+        else:
+            _require_kept_as_shown(context, decision, kept_minor)
         details = {
             "order": decision.order_id,
             "refund_key": key if decision.parts else None,
             **describe_parts(decision.amounts_minor, decision.fees_minor),
             "currency": decision.currency,
-            "kept": _find_kept(connection, order),
+            "kept": kept_minor,
         }
         if decision.parts:
-            details["earlier_refunds"] = earlier.listed_minor
+            details["earlier_refunds"] = divided.own_minor | divided.others_minor
         if decision.parts and order.is_card:
             # The to-do list asks for this refund until the provider's refunds have reached that total.
             before_minor = earlier.accepted_minor if is_repeat else earlier.listed_minor
@@ -214,22 +224,30 @@ class _RefundingDecision(_DecisionForShop):
             store.lock_disputes(connection, [(self.shop, decision.subject_id)])
         return store.lock_orders(connection, [decision.order], exclusive=True).get(decision.order)
 
-    def _check_refund(self, context: Context, order: store.DisputedOrder, earlier: OrderRefunds) -> None:
+    def _check_refund(
+        self,
+        context: Context,
+        decision: OperatorDecision,
+        order: store.DisputedOrder,
+        cases: Sequence[Case],
+        earlier_minor: Mapping[str, int],
+    ) -> None:
+        """`earlier_minor` are the earlier refunds that may concern the decision's sellers."""
         connection = context.connection
         refusal = None
         if order.is_card:
-            holds = store.lock_holds_of(connection, [order.payment_id])[order.payment_id].values()
-            splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
-            notices = find_notices(connection, self.shop, order.order_id)
             card = find_orders(connection, [order.payment_id])[order.payment_id]
             refusal = refuse_card_refund(
-                decide_cases(notices, splits_minor, order.currency),
+                cases,
                 is_charged_back=card.totals.charged_back_minor > 0,
                 is_shop_closing=self._is_closing(connection),
             )
         if refusal is None and context.approved_effect:
             shown_minor = context.approved_effect[0]["details"].get("earlier_refunds", {})
-            refusal = refuse_refunds_since(shown_minor, earlier.listed_minor, order.currency)
+            refusal = refuse_refunds_since(shown_minor, earlier_minor, order.currency)
+        if refusal is None and decision.origin == "refund":
+            disputes = operator_store.find_shop_disputes(connection, self.shop, order.order_id)
+            refusal = refuse_disputed_refund(self.shop, disputes, decision.amounts_minor.keys())
         if refusal is not None:
             raise CommandFailed(refusal)
 
@@ -308,9 +326,10 @@ class RequestRefund(_RefundingDecision):
     """
     Refund a buyer on the shop's behalf. Needs two operators.
 
-    It adds to the order's other refunds, so its approval fails if another was accepted since the proposal.
-    Holdfast pays a transfer back, and the shop makes a card order's refund at the provider. Released money is
-    refundable only within the shop's --refund-days.
+    It adds to the order's other refunds, so its approval fails if its sellers' amounts have changed since the
+    proposal. If the shop has opened a dispute of only these sellers, resolve that instead. Holdfast pays a
+    transfer back, and the shop makes a card order's refund at the provider. Released money is refundable only
+    within the shop's --refund-days.
     """
 
     policy = Policy("refund request", Approval.TWO, "deciding on behalf of a shop")
@@ -477,6 +496,26 @@ def _is_lost(connection: Connection, decision: OperatorDecision) -> bool:
             f" it first, unchanged: `{repeat_command(missing[0])}`"
         )
     return bool(missing)
+
+
+def _find_cases(connection: Connection, order: store.DisputedOrder) -> Sequence[Case]:
+    if not order.is_card:
+        return []
+    holds = store.lock_holds_of(connection, [order.payment_id])[order.payment_id].values()
+    splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
+    notices = find_notices(connection, order.shop_id, order.order_id)
+    return decide_cases(notices, splits_minor, order.currency)
+
+
+def _require_kept_as_shown(
+    context: Context, decision: OperatorDecision, kept_minor: Mapping[SellerId, int]
+) -> None:
+    if not context.approved_effect:
+        return
+    shown_minor = context.approved_effect[0]["details"].get("kept", {})
+    named_minor = {seller_id: kept_minor[seller_id] for seller_id in decision.amounts_minor}
+    if refusal := refuse_changed_shares(shown_minor, named_minor, decision.currency):
+        raise CommandFailed(refusal)
 
 
 def _find_kept(connection: Connection, order: store.DisputedOrder) -> dict[SellerId, int]:

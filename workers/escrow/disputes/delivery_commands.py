@@ -37,6 +37,8 @@ class RecordDeliveries(Command):
     policy = Policy("order record-delivery", Approval.TWO, "deciding on behalf of a shop")
     example = "acme --order o-1 --order o-2 --why 'carrier confirms, ticket 4711'"
     button = "record the deliveries"
+    # The shop may report some of these deliveries meanwhile.
+    may_change = frozenset({"sellers", WARNING})
     form = Form(
         "Record deliveries",
         "Record that the buyers have their goods, if the shop does not report it. A full protection period"

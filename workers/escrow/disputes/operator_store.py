@@ -1,15 +1,13 @@
 """SQL for operators' refunds: an order's other refunds, and those that a card's provider lacks."""
 
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from infra.postgres.lookups import FENCE
-from ledger.ids import OrderId, ShopId
-
-_AT_PROVIDER: Final = "made at the provider"
+from ledger.ids import OrderId, SellerId, ShopId
+from workers.escrow.disputes.operator_decisions import OrderRefunds
 
 
 def provider_refunds_sql(payment: str) -> str:
@@ -25,27 +23,13 @@ def provider_refunds_sql(payment: str) -> str:
            AND kind IN ('refund', 'refund_reversal') AND state = 'applied' AND NOT is_for_shop))"""
 
 
-@dataclass(frozen=True, slots=True)
-class OrderRefunds:
-    """An order's accepted refunds, by names such as `refund r-1`, and its provider's total; minor units."""
-
-    currency: str
-    is_card: bool
-    accepted_minor: dict[str, int]
-    provider_minor: int
-
-    @property
-    def listed_minor(self) -> dict[str, int]:
-        """All that the buyer gets back, including what the provider has refunded without a request."""
-        undeclared_minor = self.provider_minor - sum(self.accepted_minor.values())
-        return self.accepted_minor | ({_AT_PROVIDER: undeclared_minor} if undeclared_minor > 0 else {})
-
-
 def find_order_refunds(connection: Connection, shop_id: ShopId, order_id: OrderId) -> OrderRefunds | None:
     rows = connection.execute(
         text(f"""
             SELECT p.currency, p.provider, {provider_refunds_sql("p")} AS provider_minor,
-                   r.origin, r.refund_id, r.amount_minor
+                   r.origin, r.refund_id,
+                   (SELECT json_object_agg(seller_id, amount_minor) FROM refund_parts
+                    WHERE refund_key = r.refund_key) AS parts_minor
             FROM payments AS p LEFT JOIN LATERAL (
                 SELECT * FROM refunds
                 WHERE payment_id = p.payment_id AND state NOT IN ('rejected', 'cancelled') {FENCE}
@@ -60,9 +44,26 @@ def find_order_refunds(connection: Connection, shop_id: ShopId, order_id: OrderI
     return OrderRefunds(
         currency=rows[0].currency,
         is_card=rows[0].provider is not None,
-        accepted_minor={f"{row.origin} {row.refund_id}": row.amount_minor for row in rows if row.origin},
+        parts_minor={f"{row.origin} {row.refund_id}": row.parts_minor for row in rows if row.origin},
         provider_minor=int(rows[0].provider_minor),
     )
+
+
+def find_shop_disputes(
+    connection: Connection, shop_id: ShopId, order_id: OrderId
+) -> dict[str, set[SellerId]]:
+    """Return the open disputes that the shop has opened, each with the sellers whose money it freezes."""
+    rows = connection.execute(
+        text("""
+            SELECT d.dispute_id, array_agg(h.seller_id) AS seller_ids
+            FROM disputes AS d JOIN dispute_holds USING (dispute_key) JOIN holds AS h USING (hold_id)
+            WHERE (d.shop_id, d.order_id) = (:shop, :order) AND d.state = 'open' AND d.case_id IS NULL
+              AND h.state = 'frozen'
+            GROUP BY d.dispute_id ORDER BY d.dispute_id
+        """),
+        {"shop": shop_id, "order": order_id},
+    )
+    return {row.dispute_id: set(row.seller_ids) for row in rows}
 
 
 def _is_dismissed_sql(action: str) -> str:

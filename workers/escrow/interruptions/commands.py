@@ -55,6 +55,7 @@ class ResumeReleases(Command):
     policy = Policy("releases resume", Approval.TWO_IN_PRODUCTION)
     example = "--shop acme --why 'ticket 4711'"
     button = "resume releases"
+    may_change = frozenset({"due_holds"})
     form = Form(
         "Resume releases", "Releases wait as long again as the pause lasted, but at most one protection day."
     )

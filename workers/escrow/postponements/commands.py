@@ -33,6 +33,8 @@ class EndPostponement(Command):
     policy = Policy("order end-postponement", Approval.TWO, "ending a postponement")
     example = "acme --order o-1 --why 'ticket 4711'"
     button = "end the postponement"
+    # It ends no postponement that began after the proposal.
+    may_change = frozenset({"orders"})
 
     shop: fields.ShopArgument
     order: Annotated[fields.Order | None, Option(help="The order's id.")] = None

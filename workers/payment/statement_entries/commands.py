@@ -412,7 +412,8 @@ class ResolveDebit(_EntryCommand):
             cost = money(decided.cost_minor, decided.currency)
             text.append(f"{cost} of that had already been returned, and is booked as an operating cost")
         if not decided.again:
-            context.record("debit_decided", self.subject, details)
+            # Also a cost of 0, so that an approval fails if there is one by then.
+            context.record("debit_decided", self.subject, details | {"cost": decided.cost_minor})
         return Result(details | {"again": decided.again}, text)
 
 

@@ -71,6 +71,10 @@ class ResumePayouts(Command):
     policy = Policy("payouts resume", Approval.TWO_IN_PRODUCTION)
     example = "--shop acme --why 'ticket 4711'"
     button = "resume payouts"
+    # Payouts keep arriving during a pause.
+    may_change = frozenset(
+        {"ready_transfers", "unknown_transfers", "ready_refunds", "unknown_refunds", "leaving"}
+    )
     form = Form("Resume payouts", name="resume")
 
     shop: fields.OptionalShopOption = None

@@ -99,6 +99,7 @@ class UnfreezeSeller(Command):
     policy = Policy("seller unfreeze", Approval.TWO, "unfreezing a seller")
     example = "acme s-1 --why 'ticket 4711'"
     button = "unfreeze the seller"
+    may_change = frozenset({"leaving"})
     form = Form("Unfreeze a seller", name="unfreeze")
 
     shop: fields.ShopArgument

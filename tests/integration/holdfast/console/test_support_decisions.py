@@ -113,6 +113,73 @@ def test_approval_fails_if_the_provider_has_refunded_since(office, propose, appr
     assert emitted(office, order, "hold.refunded") == []
 
 
+@pytest.mark.parametrize("button", ["Refund the buyer", "Resolve"])
+def test_approval_fails_if_the_bank_has_recalled_a_part_since(office, propose, approve, button):
+    shop = HandlerShop(office.harness, currency="EUR")
+    order = shop.order(100_00)
+    credit = shop.entry(100_00, order["bank_reference"])
+    if button == "Resolve":
+        office.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    proposal = propose(shop, order, button, s_1="40.00")
+    assert "s-1 keeps 60.00 EUR" in text_of(proposal)
+    shop.entry(-40_00, order["bank_reference"], takes_back=credit)
+
+    assert "s-1 would keep 20.00 EUR, not 60.00 EUR" in approve(proposal)
+    office.harness.send_buyer_requests(dispute_resolved(shop.id, "d-1"))
+    shop.release(order)
+    assert shop.has("s-1") == 60_00
+
+
+@pytest.mark.parametrize("order_of_approval", [list, reversed])
+def test_proposals_for_two_sellers_of_a_cart_are_both_executed(office, propose, approve, order_of_approval):
+    shop, order = transfer_order(office)
+    office.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["s-2"]))
+    proposals = [propose(shop, order, s_1="20.00"), propose(shop, order, "Resolve", s_2="5.00")]
+    for proposal in order_of_approval(proposals):
+        assert "approved and executed" in approve(proposal)
+    assert sellers_get(shop, order) == [40_00, 35_00]
+
+
+@pytest.mark.parametrize(("seller_id", "outcome"), [("s-1", "refunded since"), ("s-2", "and executed")])
+def test_providers_refund_fails_only_the_proposal_of_its_seller(office, propose, approve, seller_id, outcome):
+    shop, order = card_order(office)
+    proposal = propose(shop, order, s_1="20.00")
+    shop.notify(order, "re_1", "refund refunded", 20_00, shares={seller_id: 20_00})
+    assert outcome in approve(proposal)
+
+
+@pytest.mark.parametrize("opens", ["before the proposal", "before the approval"])
+@pytest.mark.parametrize("is_shop_first", [True, False])
+def test_refund_during_a_dispute_must_be_its_resolution(office, propose, approve, opens, is_shop_first):
+    shop, order = transfer_order(office)
+    opening = dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["s-1"])
+    if opens == "before the proposal":
+        office.harness.send_buyer_requests(opening)
+        refusal = text_of(propose(shop, order, s_1="20.00"))
+    else:
+        proposal = propose(shop, order, s_1="20.00")
+        office.harness.send_buyer_requests(opening)
+        refusal = approve(proposal)
+    assert "Resolve the dispute with this refund instead" in refusal
+    assert f"holdfast dispute resolve {shop.id} d-1" in refusal
+
+    proposal = propose(shop, order, "Resolve", s_1="20.00")
+    resolution = dispute_resolved(shop.id, "d-1", {"s-1": 20_00})
+    if is_shop_first:
+        office.harness.send_buyer_requests(resolution)
+    approve(proposal)
+    office.harness.send_buyer_requests(resolution)
+    assert sellers_get(shop, order) == [40_00, 40_00]
+
+
+def test_dispute_of_a_cart_refuses_a_refund_once_it_covers_no_other_seller(office, propose, approve):
+    shop, order = transfer_order(office)
+    office.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    assert "Resolve the dispute" in text_of(propose(shop, order, s_1="20.00", s_2="5.00"))
+    assert "approved and executed" in approve(propose(shop, order, s_2="40.00"))
+    assert "Resolve the dispute" in text_of(propose(shop, order, s_1="20.00"))
+
+
 def test_two_proposals_for_one_complaint_refund_once(office, propose, approve):
     shop, order = transfer_order(office)
     first = propose(shop, order, s_1="20.00")

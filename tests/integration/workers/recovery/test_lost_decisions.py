@@ -117,6 +117,19 @@ def test_lost_refund_cannot_be_repeated_differently(restored, refund_id, amount)
     assert "Repeat it first, unchanged" in refused.err
 
 
+def test_lost_refund_is_repeated_although_a_later_dispute_is_replayed_first(restored):
+    shop = restored.shop
+    restored.lose("refund", REFUND_ID)
+    restored.harness.send_buyer_requests(dispute_opened(shop.id, restored.order, dispute_id="d-1"))
+    restored.repeat()
+    assert "dispute resolve" in restored.refund("operators~2", "5.00").err
+
+    restored.harness.send_buyer_requests(dispute_resolved(shop.id, "d-1"))
+    shop.release(restored.order)
+    assert shop.has("s-1") == 80_00
+    assert restored.paid_to_buyer() == 20_00
+
+
 def test_shop_cannot_refund_what_a_lost_refund_has_taken(restored):
     restored.lose("refund", REFUND_ID)
     send = restored.harness.send_buyer_requests

@@ -69,6 +69,7 @@ class ApproveWithdrawalBatch(Command):
     )
     example = "acme --currency EUR --why 'ticket 4711'"
     button = "pay these withdrawals"
+    is_compared = False
     form = Form("Approve withdrawals over the shop's limit")
     confirms_warnings = True
 
