@@ -37,6 +37,8 @@ class Process:
     is_worker: bool = False
     """Whether it consumes queues through `workers.runtime`, and so has the workers' metrics."""
     max_replicas: int = 1
+    runs_once: bool = False
+    """Whether a second copy would fail."""
     has_bank_url: bool = False
     optional: bool = False
     """Whether an installation works without it."""
@@ -111,6 +113,7 @@ _DECLARED: Final = (
         role="bank",
         host_port=9472,
         has_shared_key=False,
+        runs_once=True,
         has_bank_url=True,
         optional=True,
         enabled_by="HOLDFAST_BANK_PROFILE",
@@ -140,6 +143,7 @@ _DECLARED: Final = (
         role=None,
         host_port=9473,
         has_shared_key=False,
+        runs_once=True,
         optional=True,
     ),
     Process(

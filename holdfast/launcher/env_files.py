@@ -1,13 +1,14 @@
 """Each process's settings from a folder: `settings.env` for all, then `NAME.env`."""
 
 import os
+from collections.abc import Mapping
 from io import StringIO
 from pathlib import Path
 
 from dotenv.parser import parse_stream
 
 from holdfast.launcher.catalogue import LaunchError, find_process
-from infra.files import BadText, read_text
+from infra.files import BadText, read_text, write_whole
 
 _SHARED = "settings.env"
 
@@ -41,6 +42,19 @@ def read_variables(name: str, folder: Path | None) -> dict[str, str]:
     if process.enabled_by and not (os.environ | variables).get(process.enabled_by):
         raise NotConfigured(f"{name} is not configured: {process.enabled_by} is not set")
     return variables
+
+
+def write_folder(folder: Path, shared: Mapping[str, str], own: Mapping[str, Mapping[str, str]]) -> None:
+    """Write the variables of all processes, and each one's own, in files that only their owner can read."""
+    folder.mkdir(mode=0o700, exist_ok=True)
+    files = {_SHARED: shared} | {f"{name}.env": variables for name, variables in own.items()}
+    for file, variables in files.items():
+        lines = [f'{name}="{_escaped(value)}"\n' for name, value in sorted(variables.items())]
+        write_whole(folder / file, "".join(lines), mode=0o600)
+
+
+def _escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace('"', '\\"')
 
 
 def read_file(path: Path) -> dict[str, str]:

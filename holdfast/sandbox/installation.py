@@ -17,6 +17,7 @@ from pathlib import Path
 from urllib.parse import quote, urlencode
 
 from holdfast.launcher.catalogue import PROCESSES, SCALE_VARIABLE, python_command, read_scale
+from holdfast.launcher.env_files import write_folder
 from holdfast.launcher.process_records import (
     ProcessRecord,
     find_running,
@@ -143,6 +144,7 @@ class Installation:
         self.env_file = self.folder / "env"
         self.second_env_file = self.folder / "second-env"
         self.owner_env_file = self.folder / "owner-env"
+        self.env_dir = self.folder / "env.d"
         self._caller = without_generated(os.environ if caller is None else caller)
         self.schema = read_schema(self._caller)
         # An explicit environment may name another installation's private servers on purpose.
@@ -446,6 +448,7 @@ class Installation:
         if counts[API_PROCESS]:
             own_api = f"http://{LOOPBACK}:{self._api_port}"
             additions["relay"][API_CHECK_VARIABLE] = self._caller.get(API_CHECK_VARIABLE, own_api)
+        self._write_env_dir(shared, additions)
         plan = Plan(commands, counts, stop_seconds(self._caller), additions)
         self._supervise(plan, shared)
         wait_until_ready(plan, self.folders)
@@ -557,6 +560,12 @@ class Installation:
         second = self.second_environment()
         if second is not None:
             write_env_file(self.second_env_file, second, generated=generated)
+
+    def _write_env_dir(self, shared: Mapping[str, str], additions: Mapping[str, Mapping[str, str]]) -> None:
+        """Write the workers' own logins and settings, for copies that a Procfile runner starts."""
+        settings = {name: value for name, value in shared.items() if name.startswith("HOLDFAST_")}
+        workers = {name: additions[name] for name, process in PROCESSES.items() if process.is_worker}
+        write_folder(self.env_dir, settings, workers)
 
     @contextmanager
     def _alone(self) -> Iterator[None]:

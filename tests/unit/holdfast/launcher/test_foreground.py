@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.cli.app import main
 from holdfast.launcher.catalogue import LaunchError, read_scale
-from holdfast.launcher.env_files import read_variables
+from holdfast.launcher.env_files import read_variables, write_folder
 from holdfast.launcher.process_records import record_of
 from tests.workflow_support.child_processes import wait_until
 
@@ -89,6 +89,37 @@ def test_optional_worker_idles_until_it_is_stopped(tmp_path):
         assert "bank.env" in next_event(process, "process_skipped")["reason"]
         process.terminate()
         assert process.wait(30) == 0
+
+
+@pytest.mark.parametrize(
+    ("variable", "copy", "port"),
+    [
+        ("HONCHO_PROCESS_NAME", "relay.1", "9101"),
+        ("HONCHO_PROCESS_NAME", "relay.2", "9201"),
+        pytest.param("PS", "relay.3", "9301", id="foreman"),
+        pytest.param("PS", "/bin/ps", "9101", id="another meaning of PS"),
+    ],
+)
+def test_each_copy_of_a_procfile_runner_has_its_own_metrics_port(variable, copy, port, tmp_path, monkeypatch):
+    monkeypatch.setenv(variable, copy)
+    (tmp_path / "relay.env").write_text("HOLDFAST_METRICS_PORT=9101\n")
+    with running(tmp_path, "worker", "relay") as process:
+        assert next_event(process, "stand_in")["HOLDFAST_METRICS_PORT"] == port
+
+
+def test_second_console_of_a_procfile_runner_idles(tmp_path, monkeypatch):
+    monkeypatch.setenv("PS", "console.2")
+    (tmp_path / "console.env").touch()
+    with running(tmp_path, "worker", "console") as process:
+        assert "only one copy" in next_event(process, "process_skipped")["reason"]
+        process.terminate()
+        assert process.wait(30) == 0
+
+
+@pytest.mark.parametrize("value", ["", "a 'b' \"c\" # $d", "C:\\new\\", "two\nlines"])
+def test_written_variables_are_read_unchanged(value, tmp_path):
+    write_folder(tmp_path, {"SHARED": value}, {"relay": {"OWN": value, "THEN": "x"}})
+    assert read_variables("relay", tmp_path) == {"SHARED": value, "OWN": value, "THEN": "x"}
 
 
 def test_run_configures_restarts_and_stops_each_replica(tmp_path):
