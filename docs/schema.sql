@@ -2586,6 +2586,13 @@ CREATE TABLE public.question_allowances (
     counted_at timestamp with time zone
 );
 
+CREATE UNLOGGED TABLE public.queue_backlogs (
+    queue text NOT NULL,
+    events bigint NOT NULL,
+    oldest_at timestamp with time zone,
+    expires_at timestamp with time zone NOT NULL
+);
+
 CREATE TABLE public.queue_progress (
     queue text NOT NULL,
     processed_until timestamp with time zone NOT NULL
@@ -3909,6 +3916,9 @@ ALTER TABLE ONLY public.quarantine_overflow
 
 ALTER TABLE ONLY public.question_allowances
     ADD CONSTRAINT question_allowances_pkey PRIMARY KEY (shop_id);
+
+ALTER TABLE ONLY public.queue_backlogs
+    ADD CONSTRAINT queue_backlogs_pkey PRIMARY KEY (queue);
 
 ALTER TABLE ONLY public.queue_progress
     ADD CONSTRAINT queue_progress_pkey PRIMARY KEY (queue);

@@ -7,6 +7,7 @@ from prometheus_client.metrics import MetricWrapperBase
 
 from infra.observability import metrics
 from tools.generated_table import table, with_generated
+from workers.exporter.backlog import BACKLOG_GAUGES, BACKLOG_LABELS
 from workers.exporter.by_hand import BY_HAND_GAUGES
 from workers.exporter.snapshot import Snapshot
 from workers.exporter.todo import TODO_GAUGES
@@ -97,6 +98,8 @@ def registered_metrics() -> dict[str, Registered]:
     found = [_describe(one) for one in vars(metrics).values() if isinstance(one, MetricWrapperBase)]
     found += [Registered(gauge.name, "gauge", gauge.labels, gauge.help, "Exporter") for gauge in GAUGES]
     found += [Registered(name, "gauge", ("kind",), help_, "Exporter") for name, help_ in TODO_GAUGES.items()]
+    for name, help_ in BACKLOG_GAUGES.items():
+        found.append(Registered(name, "gauge", BACKLOG_LABELS, help_, "Exporter"))
     for name, (labels, help_) in BY_HAND_GAUGES.items():
         found.append(Registered(name, "gauge", labels, help_, "Exporter"))
     found += [

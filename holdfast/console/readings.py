@@ -15,6 +15,7 @@ from infra.postgres.engine import read_now
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.topology import WORK_QUEUES
 from infra.settings import Settings
+from workers.query.monitoring.backlog import Backlog, read_backlogs
 from workers.query.monitoring.overview import (
     Daily,
     Delays,
@@ -43,6 +44,7 @@ class Reading:
     flows: Flows
     due: dict[bool, Daily]
     delays: Delays
+    backlogs: list[Backlog]
     incoming: IncomingParts
     queues: dict[str, int]
     queues_problem: str
@@ -86,6 +88,7 @@ class Readings:
                 flows = self._flows.read(connection)
                 due = read_due(connection)
                 delays = read_delays(connection)
+                backlogs = read_backlogs(connection)
                 incoming = read_incoming_parts(connection)
                 at = read_now(connection)
         except SQLAlchemyError as error:
@@ -97,6 +100,7 @@ class Readings:
             flows=flows,
             due=due,
             delays=delays,
+            backlogs=backlogs,
             incoming=incoming,
             queues=queues,
             queues_problem=queues_problem,

@@ -355,6 +355,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "probe_reports": "rd",
         "consumer_leases": "rd",
         "queue_progress": "riu",
+        "queue_backlogs": "riu",
         "pending_events": "riud",
         "pending_messages": "ru",
         "deferred_commands": "rud",
@@ -515,8 +516,9 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "bank": {"providers": ("payer_account",)},
     "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},
     "operator": {"webhook_secrets": ("shop_id", "secret_id", "encrypted_under", "not_after")},
-    # What the to-do list reads, for the exporter.
+    # What the to-do list and the backlogs read, for the exporter.
     "viewer": {
+        "password_attempts": ("attempt_id", "state", "requested_at"),
         "recorded_messages": ("record_id", "kind", "state", "first_seen_at"),
         "sender_keys": (
             "key_id", "sender_kind", "sender_id", "scopes", "is_bearer",

@@ -30,6 +30,7 @@ _NOT_HISTORY = {
     "high_water_marks",
     "consumer_leases",
     "probe_reports",
+    "queue_backlogs",
     "webhook_processes",
     "trace_contexts",
     "deferred_commands",

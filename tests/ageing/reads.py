@@ -28,6 +28,7 @@ from infra.rabbitmq.publisher import Publisher
 from infra.settings import parse_settings
 from tests.ageing.history import History, connected, count_rows_read
 from workers.payout.withdrawals.scheduled.planning import Planner
+from workers.query.monitoring.backlog import read_backlogs
 from workers.query.monitoring.gauges import GAUGES
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.service.snapshots import Snapshots
@@ -178,6 +179,7 @@ class Reads:
                 yield f"scan {job.name}", partial(_run_job, process, job)
         for gauge in GAUGES:
             yield gauge.name, partial(_read, engine, gauge.read)
+        yield "backlogs", partial(_read, engine, read_backlogs)
         for kind in TaskKind:
             yield f"to-do {kind}", partial(_read, engine, find_cases, kind, Overdue(0, 0), None)
         shops = _read(engine, lambda connection: connection.scalars(text("SELECT shop_id FROM shops")).all())

@@ -17,6 +17,7 @@ from infra.postgres.refusals import configuration_error
 from infra.runner import Runner, run_process
 from infra.settings import Settings, load_settings
 from infra.startup import WrongDeployment
+from workers.exporter.backlog import read_backlog_gauges
 from workers.exporter.snapshot import Snapshot
 from workers.exporter.todo import REQUIRED_PROCESSES, read_todo_gauges
 from workers.query.monitoring.gauges import read_gauges
@@ -69,7 +70,10 @@ def _read_on(runner: Runner, engine: Engine, snapshot: Snapshot, settings: Setti
         try:
             with engine.connect() as connection:
                 must_be_the_primary(connection)
-                snapshot.take(read_gauges(connection) + read_todo_gauges(connection, overdue_after))
+                families = read_gauges(connection)
+                families += read_todo_gauges(connection, overdue_after)
+                families += read_backlog_gauges(connection)
+                snapshot.take(families)
         except (SQLAlchemyError, ReadOnlyServer) as error:
             snapshot.fail()
             problem = None if has_read else configuration_error(error, settings.database_url)

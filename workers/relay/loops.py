@@ -34,13 +34,14 @@ from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.kept_inbound import kept_inbound
 from infra.rabbitmq.mark_stream import MarksInMemory, MarkStream
 from infra.rabbitmq.queue_depth import QueueDepth
+from infra.rabbitmq.topology import RETAINED_QUEUES
 from ledger.ids import ShopId
 from schemas.answers import KEPT_DAYS
 from workers.ordering.decisions import AGENT_QUEUES
 from workers.payout.identity.links.store import delete_old_links, mark_drained
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.replay.runner import replay_next
-from workers.relay import api_check, deferred_work, stream_coverage, unrouted
+from workers.relay import api_check, backlog_meter, deferred_work, stream_coverage, unrouted
 from workers.relay.anchor import extend_chain, sign_and_export_head
 from workers.relay.days import Days
 from workers.relay.lost_events import resend_lost_events
@@ -96,6 +97,7 @@ def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threadin
     settings = process.settings
     depth = QueueDepth(str(settings.broker_url))
     deferred = deferred_work.DeferredWork(process, lambda: high_water.gap)
+    meter = backlog_meter.BacklogMeter(settings, process.engine, process.clock.now)
 
     def seal() -> bool:
         with process.engine.begin() as connection:
@@ -124,7 +126,8 @@ def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threadin
         _plan_api_check(process),
         Loop("seal", seal, _SEAL_SECONDS),
         Loop("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
-        Loop("sweep", partial(scan, process, depth), settings.sweep_seconds),
+        Loop("sweep", partial(scan, process, depth, meter), settings.sweep_seconds),
+        Loop("backlog", meter.run_once, backlog_meter.PAUSE_SECONDS),
         Loop("returns", returns, settings.bank_poll_seconds),
         Loop("report", report, _REPORT_SECONDS),
         Loop("tidy", partial(tidy, process), _TIDY_SECONDS),
@@ -166,15 +169,17 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
     ]
 
 
-def scan(process: WorkerProcess, depth: QueueDepth) -> bool:
-    """Run one round of the overdue scan."""
+def scan(process: WorkerProcess, depth: QueueDepth, meter: backlog_meter.BacklogMeter) -> bool:
+    """Run one round of the overdue scan, and pass its look at the broker on to the meter."""
     settings = process.settings
+    # Before the transaction: a broker that hangs must not keep one open.
+    depth_of = depth.of_all([*RECONCILED_QUEUES, *RETAINED_QUEUES])
+    meter.note(depth_of)
     try:
         sweep(
             process.transactions,
             grace_seconds=settings.sweep_grace_seconds,
-            # Before the transaction: a broker that hangs must not keep one open.
-            queue_depth=depth.of_all(RECONCILED_QUEUES),
+            queue_depth=depth_of,
             bank_seconds=_BANK_CALLS_A_POLL * settings.bank_timeout_seconds,
         )
     except Exception as error:

@@ -11,6 +11,7 @@ from accounting.errors import FAILED
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line
 from holdfast.doctor.alarms import check_alarms
+from holdfast.doctor.backlog import check_backlog
 from holdfast.doctor.bank import check_bank, check_bank_files
 from holdfast.doctor.broker import check_broker, check_topology, probe_broker
 from holdfast.doctor.certificates import check_certificates
@@ -51,6 +52,7 @@ _CHECKS = (
     DoctorCheck("broker alarms", check_alarms, probe=probe_broker),
     DoctorCheck("topology", check_topology, probe=probe_broker),
     DoctorCheck("certificates", check_certificates),
+    DoctorCheck("backlog", check_backlog),
     DoctorCheck("deferred work", check_deferred_work),
     DoctorCheck("shops", check_shops),
     DoctorCheck("closing shops", check_closing_shops),

@@ -151,6 +151,19 @@ queue_progress = Table(
     moment("processed_until"),
 )
 
+# The events in each inbound queue's ready messages, as a relay has last counted them.
+queue_backlogs = Table(
+    "queue_backlogs",
+    metadata,
+    Column("queue", Text, primary_key=True),
+    Column("events", BigInteger, nullable=False),
+    moment("oldest_at", nullable=True),
+    # After this the count is ignored, because no relay has confirmed it.
+    moment("expires_at"),
+    # The next count replaces a lost one, and none must wait for a standby.
+    prefixes=["UNLOGGED"],
+)
+
 # The last probe before which each consumer has finished everything; see infra/rabbitmq/probes.py.
 probe_reports = Table(
     "probe_reports",

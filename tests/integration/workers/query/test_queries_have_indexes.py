@@ -13,6 +13,7 @@ from holdfast.cli.app import main
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from tests.workflow_support.schemas import in_schema
 from workers.escrow.holds.exposure_store import count_released_without_credit
+from workers.query.monitoring.backlog import read_backlogs
 from workers.query.monitoring.gauges import read_gauges
 from workers.relay.reconciler import sweep
 
@@ -74,6 +75,7 @@ def test_commands_read_no_big_table_as_a_whole(
 def test_the_exporter_reads_no_big_table_as_a_whole(harness: Harness) -> None:
     with _explained() as plans, harness.engine.connect() as connection:
         read_gauges(connection)
+        read_backlogs(connection)
         connection.execute(text("SET enable_seqscan = on"))
     assert _read_as_a_whole(plans) == []
 
@@ -87,9 +89,10 @@ def test_overdue_scan_and_exporter_read_no_holds_before_they_are_due(harness: Ha
         sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _queue: 0)
         with harness.engine.connect() as connection:
             read_gauges(connection)
+            read_backlogs(connection)
     harness.engine.dispose()
     due = [plan for plan in plans if "h.release_at < " in plan]
-    assert len(due) == 3
+    assert len(due) == 4
     assert [plan for plan in due if not re.search(r"Index Cond: .*\(release_at < ", plan)] == []
 
 

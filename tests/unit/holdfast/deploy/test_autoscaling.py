@@ -1,4 +1,4 @@
-"""Worker pools scale by the length of their queues and the age of their messages."""
+"""Worker pools scale by the amount and the age of their waiting work."""
 
 import re
 from pathlib import Path
@@ -8,12 +8,15 @@ import pytest
 import yaml
 
 from infra.rabbitmq.access import WORKER_QUEUES
-from infra.rabbitmq.topology import QUARANTINE_QUEUE, WORK_QUEUES
+from infra.rabbitmq.topology import ESCROW_HOLD, PAYOUT_PASSWORD, QUARANTINE_QUEUE, WORK_QUEUES
 from infra.settings import Settings
 from tests.unit.holdfast.deploy.deployment_files import NAMES, WRITTEN, of_kind, workloads
 from tests.unit.infra.observability.metric_names import known_series, names_in, selectors_in
-from tests.unit.infra.observability.promtool import promtool
+from tests.unit.infra.observability.promtool import CHECKOUT, promtool
+from workers.query.monitoring.backlog import QUERIES
 
+# All of their commands name rows that the backlog counts.
+_COUNTED_IN_ROWS = {ESCROW_HOLD, PAYOUT_PASSWORD}
 _SCALED_OBJECT = {
     "type": "object",
     "required": ["scaleTargetRef", "minReplicaCount", "maxReplicaCount", "triggers"],
@@ -63,7 +66,9 @@ def test_pools_have_disruption_budgets_and_scale_by_their_own_queues() -> None:
         assert names_in(queries) <= known_series()
         assert all('installation=""' in matchers for _, matchers in selectors_in(queries))
         own = set(WORKER_QUEUES[pool][0]) & set(WORK_QUEUES) or {QUARANTINE_QUEUE}
-        assert set(re.findall(r'queue="([^"]+)"', queries)) == own
+        assert set(re.findall(r'queue="([^"]+)"', queries)) == own - _COUNTED_IN_ROWS
+        scaled_by = re.findall(r'holdfast_backlog_items\{pool="([^"]+)", work="([^"]+)"', queries)
+        assert scaled_by == [(its_pool, work) for its_pool, work in QUERIES if its_pool == pool]
         # An AverageValue is divided by the number of pods, which is right for work and wrong for an age.
         assert [trigger["name"] for trigger in spec["triggers"] if trigger["metricType"] == "Value"] == [
             "age"
@@ -92,8 +97,10 @@ def _assert_answer(query: str, series: dict[str, str], value: float, folder: Pat
     promtool("test", "rules", folder / "test.yaml")
 
 
-_PASSWORDS = 'rabbitmq_detailed_queue_messages_%s{queue="payout.password"}'
-_STAGING_SERIES = _PASSWORDS.replace("}", ',installation="staging"}')
+_ATTEMPTS = 'holdfast_backlog_items{pool="payout",work="attempts"}'
+_OLDEST = 'holdfast_backlog_oldest_seconds{pool="%s",work="%s"}'
+_WITHDRAWALS = 'rabbitmq_detailed_queue_messages_%s{queue="payout.withdrawal"}'
+_STAGING_SERIES = _WITHDRAWALS.replace("}", ',installation="staging"}')
 _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
 
 
@@ -101,16 +108,26 @@ _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
 @pytest.mark.parametrize(
     ("trigger", "series", "value"),
     [
-        ("payout payout-password", {}, 0),
-        ("payout payout-password", {_PASSWORDS % "ready": "0x20", _PASSWORDS % "unacked": "90x20"}, 90),
+        ("payout payout-withdrawal", {}, 0),
+        ("payout payout-withdrawal", {_WITHDRAWALS % "ready": "0x20", _WITHDRAWALS % "unacked": "90x20"}, 90),
         pytest.param(
-            "payout payout-password",
+            "payout payout-withdrawal",
             {_STAGING_SERIES % "ready": "50000x20", _STAGING_SERIES % "unacked": "90x20"},
             0,
             id="another installation's queue",
         ),
-        ("payout password-time", {'holdfast_batch_seconds_sum{actor="check_password"}': "0+30x20"}, 200),
-        ("escrow age", {"holdfast_oldest_due_hold_seconds": "60x20"}, 60),
+        ("payout attempts", {}, 0),
+        ("payout attempts", {_ATTEMPTS: "290x20"}, 290),
+        (
+            "escrow age",
+            {_OLDEST % ("escrow", "holds"): "60x20", _OLDEST % ("payout", "attempts"): "90x20"},
+            60,
+        ),
+        (
+            "payout age",
+            {_OLDEST % ("payout", "events"): "5x20", _OLDEST % ("payout", "attempts"): "90x20"},
+            90,
+        ),
         ("relay age", _OLD_OUTBOX | {"holdfast_full_event_queues": "0x20"}, 40),
         pytest.param(
             "relay age", _OLD_OUTBOX | {"holdfast_full_event_queues": "1x20"}, 0, id="a shop's full queue"
@@ -151,6 +168,14 @@ def test_payment_pool_scales_by_message_age(
         for le, values in waits.items()
     }
     _assert_answer(_query("payment", "age"), series, age_seconds, tmp_path)
+
+
+@pytest.mark.system
+def test_manuals_query_names_the_pool_with_the_oldest_work(tmp_path):
+    [query] = re.findall(r"```promql\n(.+)\n```", (CHECKOUT / "docs/operate/scaling.md").read_text())
+    series = {_OLDEST % ("escrow", "holds"): "2x20", _OLDEST % ("payout", "attempts"): "90x20"}
+    _assert_answer(f"count({query} and on (pool) {_OLDEST % ('payout', 'attempts')})", series, 1, tmp_path)
+    _assert_answer(f"count({query})", series, 1, tmp_path)
 
 
 def test_autoscaling_file_states_the_database_connections_per_process() -> None:

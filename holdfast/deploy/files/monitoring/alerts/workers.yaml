@@ -235,6 +235,15 @@ groups:
           summary: 'Scheduled payouts are not being sent'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#scheduled-payouts-are-not-sent'
 
+      # A burst, such as the scheduled payouts of a day, normally drains sooner.
+      - alert: HoldfastPoolBehind
+        expr: max by (pool) (holdfast_backlog_oldest_seconds{installation=""}) > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Work has waited {{ $value | humanizeDuration }} for the {{ $labels.pool }} pool'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-pool-is-behind'
+
       # A batch of hundreds takes milliseconds; SQL statements time out after 30 seconds.
       - alert: HoldfastBatchesSlow
         expr: histogram_quantile(0.95, sum by (actor, le) (rate(holdfast_batch_seconds_bucket{installation=""}[15m]))) > 15

@@ -637,6 +637,34 @@ tests:
         alertname: HoldfastSweepRefused
         exp_alerts: []
 
+  - name: HoldfastPoolBehind fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_backlog_oldest_seconds{pool="payout",work="attempts"}'
+        values: '0 90x15'
+      - series: 'holdfast_backlog_oldest_seconds{pool="escrow",work="holds"}'
+        values: '2x16'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: HoldfastPoolBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, pool: payout}
+            exp_annotations:
+              summary: 'Work has waited 1m 30s for the payout pool'
+              runbook_url: 'https://docs.example.com/runbook.html#a-pool-is-behind'
+
+  - name: HoldfastPoolBehind stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_backlog_oldest_seconds{pool="payout",work="attempts"}'
+        values: '0x6 60+60x8 0'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: HoldfastPoolBehind
+        exp_alerts: []
+
   - name: HoldfastBatchesSlow fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
