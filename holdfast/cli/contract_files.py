@@ -66,7 +66,7 @@ def signed_example(type_: str) -> dict[str, Any]:
 def _test_keys() -> dict[str, Any]:
     """Return the JWK Set that verifies the examples, in the format of `holdfast keys public`."""
     raw = _TEST_KEY.public_key().public_bytes_raw()
-    x = base64.urlsafe_b64encode(raw).decode().rstrip("=")
+    x = base64.urlsafe_b64encode(raw, padded=False).decode()
     return {"keys": [{"kty": "OKP", "crv": "Ed25519", "use": "sig", "kid": "test-only", "x": x}]}
 
 

@@ -27,7 +27,7 @@ class BearerKey:
 
     def reveal(self) -> str:
         """Return the key as the shop sends it."""
-        seed = base64.urlsafe_b64encode(self.private.private_bytes_raw()).decode().rstrip("=")
+        seed = base64.urlsafe_b64encode(self.private.private_bytes_raw(), padded=False).decode()
         return f"hf_{self.shop_id}_{seed}"
 
 

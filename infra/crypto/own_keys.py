@@ -78,15 +78,12 @@ def decode_base64url(text: str) -> bytes:
     Raises:
         ValueError: the text is invalid, or not the canonical encoding of its bytes.
     """
-    raw = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    if encode_base64url(raw) != text:
-        raise ValueError("not canonical base64url")
-    return raw
+    return base64.b64decode(text, altchars=b"-_", padded=False, ignorechars=b"", canonical=True)
 
 
 def encode_base64url(raw: bytes) -> str:
     """Encode as base64url without padding, the form used in JWKs."""
-    return base64.urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
+    return base64.urlsafe_b64encode(raw, padded=False).decode("ascii")
 
 
 def _from_private(use: KeyUse, private: bytes) -> OwnKey:

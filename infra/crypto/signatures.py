@@ -218,7 +218,7 @@ class Signer:
 
 
 def _private_bytes(private_jwk: Mapping[str, str]) -> bytes:
-    return base64.urlsafe_b64decode(private_jwk["d"] + "=" * (-len(private_jwk["d"]) % 4))
+    return base64.urlsafe_b64decode(private_jwk["d"])
 
 
 def sign_v1a(private_key: Ed25519PrivateKey, message_id: str, timestamp: int, body: bytes) -> dict[str, str]:

@@ -269,7 +269,7 @@ class EventReader(threading.Thread):
         super().__init__(name=f"events-{shop_id}", daemon=True)
         self._broker_url = broker_url
         self._queue = f"events.{shop_id}"
-        self._keys = [Ed25519PublicKey.from_public_bytes(_raw(jwk["x"])) for jwk in jwks]
+        self._keys = [Ed25519PublicKey.from_public_bytes(base64.urlsafe_b64decode(jwk["x"])) for jwk in jwks]
         self._inbox = inbox
         self._stopping = threading.Event()
 
@@ -316,10 +316,6 @@ class EventReader(threading.Thread):
                     continue
                 return True
         return False
-
-
-def _raw(base64url: str) -> bytes:
-    return base64.urlsafe_b64decode(base64url + "=" * (-len(base64url) % 4))
 
 
 # --- the simulated bank ---

@@ -41,7 +41,7 @@ def read_key(cursor: str, parts: int) -> list[str]:
         BadCursor: it is not a key of that many parts.
     """
     try:
-        values = json.loads(base64.urlsafe_b64decode(cursor))
+        values = json.loads(base64.b64decode(cursor, altchars=b"-_", ignorechars=b""))
     except ValueError, RecursionError:
         raise BadCursor from None
     is_key = isinstance(values, list) and len(values) == parts

@@ -1,7 +1,6 @@
 """Pure rules for shops' requests (`Question`): rate limits, page sizes and cursors."""
 
 import base64
-import binascii
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import Final
@@ -63,14 +62,14 @@ class Cursor(Struct, frozen=True, array_like=True):
 
 def write_cursor(as_of: datetime, after: Iterable[str]) -> str:
     """Encode the cursor that a shop sends back for the next page."""
-    return base64.urlsafe_b64encode(encode(Cursor(as_of, tuple(after)))).decode().rstrip("=")
+    return base64.urlsafe_b64encode(encode(Cursor(as_of, tuple(after))), padded=False).decode()
 
 
 def read_cursor(text: str, *, parts: int, now: datetime) -> Cursor | Refused:
     """Decode a cursor. A cursor holds no secret and grants no access that its shop lacks."""
     try:
-        cursor = decode(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)), type=Cursor)
-    except binascii.Error, DecodeError, UnicodeDecodeError:
+        cursor = decode(base64.b64decode(text, altchars=b"-_", padded=False, ignorechars=b""), type=Cursor)
+    except ValueError, DecodeError:
         return BAD_CURSOR
     if len(cursor.after) != parts or cursor.as_of.tzinfo is None or cursor.as_of > now:
         return BAD_CURSOR
