@@ -1,5 +1,6 @@
-"""Small text files: atomic writes, and reads that accept any byte order mark and line ending."""
+"""Small text files: atomic writes, and reads of UTF-8 and UTF-16 with any line ending."""
 
+import codecs
 import contextlib
 import io
 import json
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import cast
 
 _OWNER_ONLY = 0o600
+_UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 class BadText(ValueError):
@@ -18,7 +20,7 @@ class BadText(ValueError):
 
 
 def decode_text(raw: bytes) -> str:
-    """Decode UTF-8, UTF-16 or UTF-32; strip a byte order mark, and convert line ends to LF.
+    """Decode UTF-8, or UTF-16 with a byte order mark; strip the mark, and convert line ends to LF.
 
     Notepad writes a UTF-8 mark, and `>` in Windows PowerShell writes UTF-16.
 
@@ -42,8 +44,7 @@ def stream_lines(path: Path | None) -> Iterator[str]:
 
 
 def _decode_lines(file: io.BufferedReader) -> Iterator[str]:
-    # The standard library's only function that tells the forms of Unicode apart; it needs no JSON.
-    encoding = json.detect_encoding(file.peek())
+    encoding = "utf-16" if file.peek().startswith(_UTF16_MARKS) else "utf-8-sig"
     try:
         with io.TextIOWrapper(file, encoding) as lines:
             yield from lines
@@ -119,7 +120,7 @@ def _written_beside(path: Path, text: str, mode: int) -> Path:
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.{os.getpid()}.{secrets.token_hex(4)}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+    with os.fdopen(descriptor, "w") as file:
         file.write(text)
     return temporary
 

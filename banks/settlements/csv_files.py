@@ -5,18 +5,17 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from pathlib import Path
 from typing import Final
 
 lazy from bs4 import UnicodeDammit
 
 from banks.amounts import WrongAmount, minor_units
-from banks.iso20022.formats.lenient_text import read_text
 from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
 from schemas.currencies import CURRENCY_DIGITS
 
 _MAX_TITLE_ROWS: Final = 30
 _MAX_ROW_CHARACTERS: Final = 1 << 20
+_CHUNK_CHARACTERS: Final = 1 << 16
 _DELIMITERS: Final = ",;\t|"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)")
 # Spaces and apostrophes only ever separate thousands.
@@ -31,10 +30,8 @@ _NUMBER: Final = {
     mark: re.compile(rf"([0-9]*|{grouped})(?:[{mark}]([0-9]+))?", re.ASCII)
     for mark, grouped in _GROUPED.items()
 }
-
-
-# A list's text, or the path of a provider's report.
-Source = str | Path
+# The remedy for a file without its header, which a wrong encoding hides too.
+SAVE_AS_CSV: Final = 'its encoding may be the cause, so save it as "CSV UTF-8"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +54,8 @@ class Row:
         return self.cells.get(normalize(column), "")
 
 
-def decode_list(content: bytes) -> str:
-    """Return the text of a list in UTF-8, in Windows-1252, or in the encoding of its byte order mark."""
+def decode_csv(content: bytes) -> str:
+    """Return the text of a file in UTF-8, in Windows-1252, or in the encoding of its byte order mark."""
     return UnicodeDammit(content, user_encodings=USUAL_ENCODINGS).unicode_markup or ""
 
 
@@ -67,7 +64,7 @@ def normalize(name: str) -> str:
     return "_".join(name.lower().split())
 
 
-def find_header(source: Source, names: Collection[str]) -> Header | None:
+def find_header(source: str, names: Collection[str]) -> Header | None:
     """Return the first row near the top that has at least two of these normalized column names."""
     try:
         for number, line in enumerate(islice(_lines(source), _MAX_TITLE_ROWS + 1), start=1):
@@ -81,7 +78,7 @@ def find_header(source: Source, names: Collection[str]) -> Header | None:
     return None
 
 
-def guess_header(source: Source) -> Header | None:
+def guess_header(source: str) -> Header | None:
     """Return the row near the top with the most names, to say what a file has instead of the wanted ones."""
     try:
         rows = [
@@ -103,7 +100,7 @@ def _split_names(line: str, delimiter: str) -> tuple[str, ...]:
 
 
 def read_rows(
-    source: Source,
+    source: str,
     header: Header,
     columns: Iterable[str],
     *,
@@ -144,10 +141,10 @@ def read_rows(
         raise Unreadable(f"line {header.line + reader.line_num} is not valid CSV: {error}") from None
 
 
-def _lines(source: Source) -> Iterator[str]:
+def _lines(source: str) -> Iterator[str]:
     rest = ""
-    for chunk in _chunks(source):
-        text = rest + chunk.replace("\ufeff", "")
+    for start in range(0, len(source), _CHUNK_CHARACTERS):
+        text = rest + source[start : start + _CHUNK_CHARACTERS].replace("\ufeff", "")
         # A carriage return at the end may be the first half of a line break.
         end = max(text.rfind("\n"), text.rfind("\r", 0, -1)) + 1
         yield from _LINE.findall(text, 0, end)
@@ -156,15 +153,6 @@ def _lines(source: Source) -> Iterator[str]:
             raise Unreadable(f"has a line of more than {_MAX_ROW_CHARACTERS} characters")
     if rest:
         yield rest
-
-
-def _chunks(source: Source) -> Iterator[str]:
-    if isinstance(source, str):
-        yield source
-        return
-    # A report is too large to decode at once, and must give the same lines again after a restore.
-    with source.open("rb") as file:
-        yield from read_text(file)
 
 
 def find_decimal_mark(rows: Iterable[Row], columns: Collection[str]) -> str | None:

@@ -11,11 +11,14 @@ from pathlib import Path
 from typing import Final
 
 from banks.amounts import WrongAmount, decimal_text
-from banks.iso20022.formats.detection import ASK_FOR
+from banks.iso20022.formats import lenient_text
+from banks.iso20022.formats.detection import ASK_FOR, read_head
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
+    SAVE_AS_CSV,
     Header,
     Row,
+    decode_csv,
     find_decimal_mark,
     find_header,
     normalize,
@@ -53,7 +56,6 @@ class Report:
 
     path: Path
     layout: Layout
-    header: Header
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +85,10 @@ class _Collected:
 
 def recognise(path: Path) -> Report | None:
     """Return the file as a provider's report if its header row matches a known format, else None."""
+    head = read_head(path)
     for layout, signature in _SIGNATURES.items():
-        if header := find_header(path, signature):
-            return Report(path, layout, header)
+        if find_header(head, signature):
+            return Report(path, layout)
     return None
 
 
@@ -94,7 +97,7 @@ def provider_in_name(report: Report, name: str) -> str:
     return "" if report.layout.provider else re.split(r"[_.]", name)[0]
 
 
-def read_settlements(report: Report, name: str) -> list[Settlement]:
+def read_settlements(report: Report, name: str, *, as_release_0_13: bool = False) -> list[Settlement]:
     """
     Return the settlements of the report with this file name.
 
@@ -102,7 +105,11 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
         Unreadable: any row is invalid; the message names its line, the column and the cause.
     """
     layout = report.layout
-    if missing := [column for column in layout.required if normalize(column) not in report.header.columns]:
+    text = _read_text(report.path, as_release_0_13=as_release_0_13)
+    header = find_header(text, _SIGNATURES[layout])
+    if header is None:
+        raise Unreadable(f"looks like a report in the {layout.format} format, but has no header", SAVE_AS_CSV)
+    if missing := [column for column in layout.required if normalize(column) not in header.columns]:
         raise Unreadable(
             f"looks like a report in the {layout.format} format, but lacks the columns {', '.join(missing)}:"
             f" export {layout.export} with these columns"
@@ -115,7 +122,7 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
             f"is a report in the {layout.format} format, but its name does not begin with a provider's:"
             " put it into the incoming folder as NAME_anything.csv, with the provider's name in Holdfast"
         )
-    rows = _load_rows(report)
+    rows = _load_rows(text, header, layout)
     mark = find_decimal_mark(rows, layout.amounts)
     collected: dict[tuple[str, str], _Collected] = {}
     for row in rows:
@@ -123,7 +130,7 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
             provider = _read_provider(row, layout.provider) if layout.provider else file_provider
             settlement_id = _read_settlement_id(row, layout)
             currency = row[layout.currency].upper()
-            entry = _read_entry(report, row, currency, mark)
+            entry = _read_entry(layout, header, row, currency, mark)
             settlement_rows = collected.setdefault((provider, settlement_id), _Collected(currency))
             _add(settlement_rows, settlement_id, currency, entry)
         except BadRow as error:
@@ -136,11 +143,17 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
     return [settlement for settlement in settlements if settlement.lines]
 
 
-def _load_rows(report: Report) -> list[Row]:
-    layout = report.layout
-    if report.path.stat().st_size > MAX_REPORT_BYTES:
+def _read_text(path: Path, *, as_release_0_13: bool) -> str:
+    if path.stat().st_size > MAX_REPORT_BYTES:
         raise Unreadable(f"is larger than {MAX_REPORT_BYTES >> 20} MiB, the limit for a provider's report")
-    every = read_rows(report.path, report.header, (*layout.required, *layout.optional))
+    if as_release_0_13:
+        with path.open("rb") as file:
+            return "".join(lenient_text.read_text(file))
+    return decode_csv(path.read_bytes())
+
+
+def _load_rows(text: str, header: Header, layout: Layout) -> list[Row]:
+    every = read_rows(text, header, (*layout.required, *layout.optional))
     rows = list(islice(every, MAX_SETTLEMENT_LINES + 1))
     if len(rows) > MAX_SETTLEMENT_LINES:
         raise Unreadable(f"has more than {MAX_SETTLEMENT_LINES} rows, the limit for a provider's report")
@@ -167,10 +180,10 @@ def _read_settlement_id(row: Row, layout: Layout) -> str:
     return settlement_id
 
 
-def _read_entry(report: Report, row: Row, currency: str, mark: str | None) -> ReportRow:
+def _read_entry(layout: Layout, header: Header, row: Row, currency: str, mark: str | None) -> ReportRow:
     if currency not in CURRENCY_DIGITS:
-        raise BadRow(f"{report.layout.currency}: {currency[:10]!r} is not an ISO 4217 code")
-    if mark is None and report.header.delimiter == "," and CURRENCY_DIGITS[currency] == len("000"):
+        raise BadRow(f"{layout.currency}: {currency[:10]!r} is not an ISO 4217 code")
+    if mark is None and header.delimiter == "," and CURRENCY_DIGITS[currency] == len("000"):
         # As the provider writes it: 1.250 KWD.
         mark = "."
 
@@ -180,7 +193,7 @@ def _read_entry(report: Report, row: Row, currency: str, mark: str | None) -> Re
         except WrongAmount as error:
             raise BadRow(f"{column}: {error}") from None
 
-    entry = report.layout.read(row, amount_of)
+    entry = layout.read(row, amount_of)
     if max(abs(entry.gross), abs(entry.fee), abs(entry.net)) > MAX_AMOUNT_MINOR:
         raise BadRow("its amounts exceed the largest amount that can be booked")
     return entry

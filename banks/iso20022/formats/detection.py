@@ -4,8 +4,9 @@ import re
 from enum import StrEnum
 from pathlib import Path
 
-from banks.iso20022.formats.lenient_text import CHUNK_BYTES, read_text
+from banks.iso20022.formats.lenient_text import CHUNK_BYTES
 from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.xml_encoding import wide_encoding
 
 MAX_FILE_BYTES = 4 << 30
 EXPORT_INSTEAD = "export the statement as camt.053 (XML) or MT940, and leave other files out of a ZIP"
@@ -58,6 +59,13 @@ def archive_format(path: Path) -> Format | None:
     return next((found for magic, found in _ARCHIVES.items() if head.startswith(magic)), None)
 
 
+def read_head(path: Path) -> str:
+    """Return a file's beginning, to look for tags and column names. Only its ASCII is reliable."""
+    with path.open("rb") as file:
+        head = file.read(CHUNK_BYTES)
+    return head.decode(wide_encoding(head) or "utf-8", "replace")
+
+
 def format_of(path: Path, *, csv_advice: str = ASK_FOR) -> Format:
     """
     Return a file's format. `csv_advice` says what to send instead of a CSV file.
@@ -72,8 +80,7 @@ def format_of(path: Path, *, csv_advice: str = ASK_FOR) -> Format:
         return archive
     with path.open("rb") as file:
         head = file.read(512)
-        file.seek(0)
-        text = next(read_text(file)).lstrip("\ufeff \t\r\n")[:4096].replace("\r", "\n")
+    text = read_head(path).lstrip("\ufeff \t\r\n")[:4096].replace("\r", "\n")
     for magic, name, advice in _BINARY:
         if re.match(magic, head):
             raise _other_format(f"looks like {name}", advice)

@@ -1,27 +1,19 @@
 """
 The decoder that accepts any bytes. It is a format of stored data, so its results must not change.
 
-Entries' ids derive from its text, and files that release 0.12 or an earlier one has read are read with it
-again after a restore. It also reads providers' reports, and the first characters that show a format.
+Ids derive from its text of MT940 entries and file names. After a restore, it also reads the statements
+that releases up to 0.12 have read, and the providers' reports that releases up to 0.13 have read.
 """
 
 import codecs
-import re
 from collections.abc import Iterator
 from typing import IO
 
 from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.xml_encoding import declared_encoding, wide_encoding
 
 CHUNK_BYTES = 1 << 16
 _AS_WINDOWS_1252 = "holdfast_windows_1252"
-# By byte order mark, or by the zeros between the first characters.
-_WIDE = (
-    (rb"\xff\xfe\x00\x00|\x00\x00\xfe\xff", "utf-32"),
-    (rb"\xff\xfe|\xfe\xff", "utf-16"),
-    (rb"(?:[^\x00]\x00){2}", "utf-16-le"),
-    (rb"(?:\x00[^\x00]){2}", "utf-16-be"),
-)
-_DECLARED = re.compile(rb"""\s*<\?xml[^>]*?encoding\s*=\s*["']([A-Za-z0-9_.-]{1,40})["']""")
 
 
 def _as_windows_1252(error: UnicodeError) -> tuple[str, int]:
@@ -56,17 +48,6 @@ def read_text(file: IO[bytes], encoding: str | None = None) -> Iterator[str]:
         yield decoder.decode(b"", final=True)
     except UnicodeError:
         raise Unreadable(f"cannot be decoded as {encoding}", "ask its sender for a file in UTF-8") from None
-
-
-def wide_encoding(head: bytes) -> str | None:
-    """Return the form of UTF-16 or UTF-32 that a file's first bytes show; None for any other encoding."""
-    return next((encoding for pattern, encoding in _WIDE if re.match(pattern, head)), None)
-
-
-def declared_encoding(head: bytes) -> str | None:
-    """Return the encoding in the XML declaration with which a file begins."""
-    declared = _DECLARED.match(head)
-    return None if declared is None else declared[1].decode()
 
 
 def _encoding(head: bytes) -> str:

@@ -23,9 +23,10 @@ from bs4.dammit import UnicodeDammit
 from banks.amounts import WrongAmount, minor_units
 from banks.ibans import find_ibans
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
-from banks.iso20022.formats.lenient_text import CHUNK_BYTES, decode, read_text, wide_encoding
+from banks.iso20022.formats.lenient_text import CHUNK_BYTES, decode, read_text
 from banks.iso20022.formats.messages import USUAL_ENCODINGS, Unreadable
 from banks.iso20022.formats.references import given
+from banks.iso20022.formats.xml_encoding import wide_encoding
 
 # The library logs the content of fields that it cannot parse, which names payers.
 logging.getLogger("mt940").setLevel(logging.CRITICAL)

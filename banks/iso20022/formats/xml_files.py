@@ -15,8 +15,9 @@ from typing import IO
 
 from lxml import etree
 
-from banks.iso20022.formats.lenient_text import CHUNK_BYTES, declared_encoding, read_text, wide_encoding
+from banks.iso20022.formats.lenient_text import CHUNK_BYTES, read_text
 from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.xml_encoding import declared_encoding, wide_encoding
 
 _FORBIDDEN = (b"<!DOCTYPE", b"<!ENTITY")
 _UNPARSED = re.compile(rb"<!(?:\[CDATA\[|--)")
@@ -274,7 +275,9 @@ def read_elements(
                 raise _wrong_encoding(source.encoding, error.lineno) from None
             # The parser reports a stray ampersand only when the file ends without a semicolon.
             cause = "it ends too early" if source.is_at_end and "EntityRef" not in error.msg else error.msg
-            raise Unreadable(f"is not well-formed XML: {cause}", line=error.lineno) from None
+            is_utf8 = source.encoding.upper() == "UTF-8"
+            remedy = "" if is_utf8 else f"check that its encoding is {source.encoding}, as it declares"
+            raise Unreadable(f"is not well-formed XML: {cause}", remedy, line=error.lineno) from None
     if not len(events.root):
         raise Unreadable("is not well-formed XML: it has no element")
     for text in (events.root.text, *(document.tail for document in events.root)):

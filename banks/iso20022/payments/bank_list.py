@@ -11,8 +11,9 @@ from banks.ibans import check_iban
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.own_ids import file_ids_in
 from banks.settlements.csv_files import (
+    SAVE_AS_CSV,
     Row,
-    decode_list,
+    decode_csv,
     find_decimal_mark,
     find_header,
     parse_amount,
@@ -53,10 +54,10 @@ def read_bank_list(content: bytes) -> list[ListedFile]:
     Raises:
         Unreadable: names the first line that is wrong, and why.
     """
-    source = decode_list(content)
+    source = decode_csv(content)
     header = find_header(source, COLUMNS)
     if header is None or not set(COLUMNS) <= set(header.columns):
-        raise Unreadable(f"needs a header with the columns {', '.join(COLUMNS)}: save it as CSV")
+        raise Unreadable(f"needs a header with the columns {', '.join(COLUMNS)}: {SAVE_AS_CSV}")
     rows = [*islice(read_rows(source, header, (*COLUMNS, _FROM_ACCOUNT)), _MAX_ROWS + 1)]
     if len(rows) > _MAX_ROWS:
         raise Unreadable(

@@ -188,6 +188,7 @@ class StatementBook:
             as_release_0_7="0.7" in releases,
             as_release_0_11="0.11" in releases,
             as_release_0_12="0.12" in releases,
+            as_release_0_13="0.13" in releases,
         )
 
     def _book_proven(

@@ -107,6 +107,8 @@ class Rules:
     as_release_0_11: bool = False
     # For a file of release 0.12 or earlier, which compared no days by amount, and read wrongly encoded files.
     as_release_0_12: bool = False
+    # For a file of release 0.13 or earlier, which guessed the encoding of a provider's report.
+    as_release_0_13: bool = False
 
     @classmethod
     def of(cls, profile: Profile) -> Self:

@@ -378,7 +378,9 @@ class FileReader:
         """Store a provider's report as events, which the feed publishes."""
         name = str(row["file"])
         kind = report.layout.format.value
-        settlements = read_settlements(report, name)
+        with self._engine.begin() as connection:
+            rules = self._book.rules_of(connection, report.path, name)
+        settlements = read_settlements(report, name, as_release_0_13=rules.as_release_0_13)
         parts = [part for settlement in settlements for part in as_events(settlement)]
         entries = sum(len(settlement.lines) for settlement in settlements)
         providers = ", ".join(sorted({settlement.provider for settlement in settlements})[:_NAMED_AT_MOST])

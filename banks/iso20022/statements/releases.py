@@ -18,14 +18,14 @@ from sqlalchemy import Connection
 from banks.iso20022.profile import Folders
 from banks.iso20022.statements import reading_store
 from banks.iso20022.transport.kept_files import write_durably
-from infra.postgres.deployment import find_disputes_direct_since
+from infra.postgres.deployment import Gate, find_disputes_direct_since
 
 # In `kept`: the names of the files in `done`, one per line, in the order of reading.
 READING_ORDER: Final = ".reading-order"
 # In `done`, which neither the bank nor its client writes: the files that have passed the PGP checks.
 VERIFIED: Final = ".verified"
 
-_RELEASES: Final = ("0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.11", "0.12")
+_RELEASES: Final = ("0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.11", "0.12", "0.13")
 
 _Files = dict[str, os.stat_result]
 
@@ -64,9 +64,12 @@ class EarlierFiles:
         self._load("0.5", partial(self._read_before_0_6, connection, path, name))
         for release in ("0.6", "0.7", "0.11", "0.12"):
             self._load(release, read_so_far)
+        # The rules of 0.13 apply to every file until the upgrade from it is final.
+        if self._note("0.13").exists() or Gate.RELEASE_0_14.is_open(connection):
+            self._load("0.13", read_so_far)
         size = path.stat().st_size
         for position, release in enumerate(_RELEASES):
-            if self._sizes[release].get(name) == size:
+            if release not in self._sizes or self._sizes[release].get(name) == size:
                 return set(_RELEASES[position:])
         return set()
 

@@ -7,7 +7,7 @@ import pytest
 from banks.keys import make_signing_key, public_key, read_signing_key
 from infra.files import BadText, decode_text, read_bytes, read_json_object, read_text
 
-ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
+ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be"]
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
@@ -21,15 +21,17 @@ def test_a_byte_order_mark_and_crlf_are_dropped(encoding, tmp_path, monkeypatch)
 
 
 @pytest.mark.parametrize(
-    ("raw", "message"), [("Müller".encode("cp1252"), "is not UTF-8 text"), (b"password\x00", "NUL")]
+    ("raw", "message"),
+    [
+        ("Müller".encode("cp1252"), "is not UTF-8 text"),
+        (b"password\x00", "NUL"),
+        ("password".encode("utf-16-le"), "save the file as UTF-8"),
+        ("password".encode("utf-32"), "save the file as UTF-8"),
+    ],
 )
 def test_other_encodings_are_refused_with_advice(raw, message):
     with pytest.raises(BadText, match=message):
         decode_text(raw)
-
-
-def test_utf16_without_a_bom_is_not_mistaken_for_utf8():
-    assert decode_text("password".encode("utf-16-le")) == "password"
 
 
 def test_a_file_above_the_limit_is_refused_instead_of_cut(tmp_path):

@@ -9,9 +9,10 @@ from accounting.actions.fields import check_external_id
 from banks.amounts import WrongAmount
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
+    SAVE_AS_CSV,
     Header,
     Row,
-    decode_list,
+    decode_csv,
     find_decimal_mark,
     find_header,
     guess_header,
@@ -110,7 +111,7 @@ def read_balances(content: bytes) -> BalanceList:
     Raises:
         BadBalanceFile: it does not, or a number or an id may not be what its author meant.
     """
-    text = decode_list(content)
+    text = decode_csv(content)
     try:
         return _read_list(text)
     except BadBalanceFile as error:
@@ -166,7 +167,7 @@ def _read_rows(text: str, problems: _Problems) -> list[Row]:
 def _read_header(text: str) -> Header:
     header = find_header(text, _COLUMNS) or guess_header(text)
     if header is None:
-        raise BadBalanceFile("has no header with the columns seller_id, amount and currency: save it as CSV")
+        raise BadBalanceFile(f"has no header with the columns seller_id, amount and currency: {SAVE_AS_CSV}")
     if missing := [name for name in _COLUMNS if name not in header.columns]:
         columns = "columns" if len(missing) > 1 else "column"
         raise BadBalanceFile(

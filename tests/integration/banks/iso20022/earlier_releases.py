@@ -11,7 +11,7 @@ from datetime import date
 from tests.workflow_support.exports import Booking, export
 from tests.workflow_support.statement_files import balance, block, camt053, entry, statement, tag, tx
 
-RELEASES = ("0.4", "0.5", "0.6", "0.7", "0.11", "0.12")
+RELEASES = ("0.4", "0.5", "0.6", "0.7", "0.11", "0.12", "0.13")
 _CREDITOR = "RmtInf/Strd/CdtrRefInf/Ref"
 TWO_REFERENCES = tx(text="two", more=tag(_CREDITOR, "RF95Q812100005") + tag(_CREDITOR, "RF3442"))
 

@@ -109,7 +109,7 @@ def test_file_in_an_unusable_encoding_is_refused_without_blocking_the_next_file(
     connector.receive("0.xml", pack(b'<?xml version="1.0" encoding="idna"?><Document/>'))
     connector.receive("1.xml", statement(1))
     [reason] = connector.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")
-    assert reason.startswith("cannot be decoded as idna")
+    assert reason.startswith("line 1: cannot be decoded as idna")
     assert amounts(connector) == [100]
 
 

@@ -3,6 +3,8 @@
 import pytest
 
 from infra import failpoints
+from infra.postgres.revisions import PREVIOUS_REVISION
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import publish, shown
 from tests.workflow_support.provider_reports import GENERIC, STRIPE, payments
 
@@ -67,4 +69,17 @@ def test_report_lost_in_a_restore_is_republished_with_the_same_ids(connector):
     connector.forget_everything()
     connector.reader.start()
     assert len(before) == 2
+    assert {event.id: event.data for event in publish(connector)} == before
+
+
+def test_report_that_release_0_13_decoded_by_a_guess_is_read_again_after_a_restore(connector):
+    with unfinalized(connector.engine, PREVIOUS_REVISION):
+        connector.receive("old.csv", GENERIC.encode("utf-16-le"))
+    connector.receive("cards_new.csv", STRIPE.encode("utf-16-le"))
+    before = {event.id: event.data for event in publish(connector)}
+    assert [data["net"] for data in before.values()] == [115274]
+    assert "its encoding may be the cause" in shown(connector, "cards_new.csv")["sentence"]
+
+    connector.forget_everything()
+    connector.reader.start()
     assert {event.id: event.data for event in publish(connector)} == before

@@ -68,6 +68,11 @@ def test_wrongly_declared_xml_of_release_0_12_keeps_its_text(file, content):
     assert [element.text for _, element in read] == ["Jürgen Groß"]
 
 
+def test_utf8_that_declares_utf16_is_refused_with_the_encoding_as_a_cause(file):
+    with pytest.raises(Unreadable, match="check that its encoding is utf-16"):
+        names(file(DOCUMENT.format("utf-16").encode()))
+
+
 def test_documents_in_different_encodings_are_refused(file):
     with pytest.raises(Unreadable, match="different encodings"):
         names(file(DOCUMENT.format("ISO-8859-1").encode("latin-1") + UTF8))

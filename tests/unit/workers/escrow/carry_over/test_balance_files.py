@@ -134,7 +134,8 @@ def test_ambiguous_or_invalid_row_is_refused_with_its_line_number(rows, problem)
     ("content", "problem"),
     [
         (b"", "no header"),
-        (b"PK\x03\x04\x00\xff", "save it as CSV"),
+        (b"PK\x03\x04\x00\xff", 'save it as "CSV UTF-8"'),
+        ("seller_id,amount,currency\na,1.00,EUR".encode("utf-16-le"), "its encoding may be the cause"),
         (b"seller_id,amount\na,1", "lacks the column currency"),
         (
             b"Balances, May;;\nVendor;Balance;Currency\na;1,50;EUR",
