@@ -4215,6 +4215,8 @@ CREATE INDEX card_notices_of_order_idx ON public.card_notices USING btree (shop_
 
 CREATE INDEX card_notices_of_payment_idx ON public.card_notices USING btree (provider, provider_reference);
 
+CREATE INDEX card_notices_recent_idx ON public.card_notices USING btree (provider, received_at);
+
 CREATE INDEX card_notices_waiting_idx ON public.card_notices USING btree (shop_id) WHERE ((order_id IS NOT NULL) AND (applied_at IS NULL));
 
 CREATE INDEX chain_links_safeguards_idx ON public.chain_links USING btree (link_id) WHERE (subject = 'safeguards'::text);
@@ -4367,6 +4369,8 @@ CREATE INDEX payments_rejected_idx ON public.payments USING btree (shop_id) WHER
 
 CREATE INDEX payments_short_idx ON public.payments USING btree (shop_id) WHERE (short_minor <> 0);
 
+CREATE INDEX payments_undivided_idx ON public.payments USING btree (provider) WHERE (missing_minor > shared_minor);
+
 CREATE INDEX payments_unkeyed_reference_idx ON public.payments USING btree (translate(bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)) WHERE ((state = 'received'::text) AND (reference_key IS NULL));
 
 CREATE UNIQUE INDEX payout_schedules_active_key ON public.payout_schedules USING btree (shop_id, seller_id, currency) WHERE (ended_at IS NULL);
@@ -4454,6 +4458,8 @@ CREATE INDEX settlement_lines_provider_order_reference_idx ON public.settlement_
 CREATE INDEX settlement_lines_returned_idx ON public.settlement_lines USING btree (provider, gross_minor) WHERE ((kind = 'other'::text) AND (gross_minor > 0));
 
 CREATE INDEX settlement_lines_settlement_key_idx ON public.settlement_lines USING btree (settlement_key);
+
+CREATE INDEX settlement_lines_unbooked_idx ON public.settlement_lines USING btree (provider) WHERE ((state <> 'applied'::text) AND (gross_minor < 0));
 
 CREATE INDEX settlement_lines_versions_idx ON public.settlement_lines USING gin (earlier_versions) WHERE (earlier_versions IS NOT NULL);
 

@@ -24,7 +24,7 @@ class ReleasedShare:
         return max(0, self.seller_minor) + self.fee_minor
 
     @property
-    def _kept_minor(self) -> int:
+    def kept_minor(self) -> int:
         """What the buyer has neither been refunded nor has charged back."""
         return self.seller_minor + self.fee_minor + self.manual_minor
 
@@ -36,7 +36,7 @@ class ReleasedShare:
         The fee also pays what exceeds the seller's part. Of 100.00 at 10 %, after operators have taken 40.00,
         it gives 3.00 of 30.00, and 8.00 of 58.00.
         """
-        surplus_minor = self.fee_minor - self.commission.on(max(0, self._kept_minor - amount_minor))
+        surplus_minor = self.fee_minor - self.commission.on(max(0, self.kept_minor - amount_minor))
         lacking_minor = amount_minor - max(0, self.seller_minor)
         due_minor = max(0, surplus_minor, lacking_minor)
         return min(amount_minor, self.fee_minor, due_minor)
@@ -50,7 +50,7 @@ class ReleasedShare:
         """
         if not self.commission.is_named:
             return unnamed_minor
-        commission_minor = self.commission.on(self._kept_minor + amount_minor)
+        commission_minor = self.commission.on(self.kept_minor + amount_minor)
         lacking_minor = max(0, commission_minor - self.fee_minor)
         return min(amount_minor, lacking_minor)
 

@@ -56,6 +56,7 @@ class NoticeCause(StrEnum):
     PAYOUT_TO_REPEAT = "payout_to_repeat"
     DEBT = "debt"
     HELD_BACK = "held_back"
+    EXPECTED_LOSS = "expected_loss"
     BELOW_MINIMUM = "below_minimum"
     SCHEDULE_ENDED = "schedule_ended"
     SCHEDULE_DISABLED = "schedule_disabled"
@@ -223,6 +224,8 @@ def _about_balances(visit: Visit) -> Iterator[Notice]:
             yield Notice(NoticeCause.BELOW_MINIMUM, Step.STATEMENT, unit | {"amount": balance["minimum"]})
         elif balance["withdrawable"] <= 0 and balance["owed"]:
             yield Notice(NoticeCause.DEBT, Step.STATEMENT, unit | {"amount": balance["owed"]})
+        elif balance["withdrawable"] <= 0 and (loss_minor := balance["expected_loss"]["amount"]):
+            yield Notice(NoticeCause.EXPECTED_LOSS, Step.STATEMENT, unit | {"amount": loss_minor})
         elif balance["withdrawable"] <= 0 and balance["held_back"]:
             yield Notice(NoticeCause.HELD_BACK, Step.STATEMENT, unit | {"amount": balance["held_back"]})
 

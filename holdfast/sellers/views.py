@@ -61,6 +61,7 @@ Document = dict[str, Any]
 
 MAX_CSV_LINES: Final = 50_000
 _BEGINNING: Final = datetime(2000, 1, 1, tzinfo=UTC)
+_NAMED_ORDERS: Final = 5
 _TICK: Final = timedelta(microseconds=1)
 
 # What a hold waits for besides its date. The shop's dealings with its provider and its limits are its own.
@@ -164,6 +165,7 @@ def _describe_held(visit: Visit, balance: Document) -> Document:
     sales = sum_held_sales(visit.connection, visit.link.shop_id, visit.link.seller_id, currency)
     terms = _find_terms(visit, currency)
     has_share = terms.share is not None and terms.share.bps > 0
+    holdback_minor = (terms.holdback_minor or 0) + balance["expected_loss"]["amount"]
     return {
         "held": sales.paid.left_minor,
         "held_net": sales.paid.net_minor,
@@ -171,7 +173,7 @@ def _describe_held(visit: Visit, balance: Document) -> Document:
         "frozen_net": sales.frozen.net_minor,
         "unpaid": sales.unpaid.left_minor,
         "unpaid_net": sales.unpaid.net_minor,
-        "holds_back_more": has_share or balance["held_back"] < (terms.holdback_minor or 0),
+        "holds_back_more": has_share or balance["held_back"] < holdback_minor,
     }
 
 
@@ -238,6 +240,7 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
             "digits": CURRENCY_DIGITS[balance.currency],
             "withdrawable": conditions[key].withdrawable(balance.available),
             "held_back": conditions[key].held_back(balance.available),
+            "expected_loss": _describe_expected_loss(conditions[key], balance.available),
             "minimum": conditions[key].minimum_minor,
             "held": balance.held,
             "in_payout": balance.in_payout,
@@ -245,6 +248,16 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
             "holdback": _describe_holdback(visit, balance.currency, conditions[key]),
             "last_account_id": store.find_last_paid_account(visit.connection, visit.link, balance.currency),
         }
+
+
+def _describe_expected_loss(conditions: Conditions, available_minor: int) -> Document:
+    """Return the part of `held_back` that card cases will take, and the first of their orders."""
+    order_ids = [*conditions.expected_losses]
+    return {
+        "amount": conditions.held_back_for_losses(available_minor),
+        "order_ids": order_ids[:_NAMED_ORDERS],
+        "has_more": len(order_ids) > _NAMED_ORDERS,
+    }
 
 
 def _find_terms(visit: Visit, currency: str) -> PayoutTerms:

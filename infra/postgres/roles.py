@@ -304,6 +304,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_cursors": "riu",
         # For shops' rules that return credits.
         **dict.fromkeys(("credit_owners", "shop_cost_limits", "open_data_losses"), "r"),
+        # To compute what card refunds and disputes will still take from a seller.
+        **dict.fromkeys(("card_notices", "losses"), "r"),
         # To compute whether a shop's platform balance still covers its payout.
         "providers": "r",
         "settlements": "r",
@@ -479,6 +481,8 @@ _FREEZES: Final = {
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
+    # Enough to tell which notices are ignored because their case began as a dispute.
+    "payout": {"disputes": ("shop_id", "order_id", "dispute_id", "case_id")},
     "query": {
         "sellers": ("shop_id", "seller_id"),
         **_FREEZES,

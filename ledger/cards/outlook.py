@@ -89,6 +89,19 @@ def is_loss_shared(totals: Totals, outlook: Outlook) -> bool:
     )
 
 
+def match_booked_lines(totals: Totals) -> Counter[str]:
+    """Return how much of the lines each standing case has, by case id, if the oldest takes its own first."""
+    standing = sorted(list_standing(totals.cases), key=lambda case: case.occurred_at_us)
+    expected = [
+        ExpectedLine(case.case_id, case.is_refund, case.amount_minor, may_be_other_kind=True)
+        for case in standing
+    ]
+    match = match_lines(
+        expected, refunds_minor=_sum_refunds(totals), chargebacks_minor=totals.charged_back_minor
+    )
+    return match.taken_minor
+
+
 def _compare_with_booked(kept: Mapping[SellerId, int], totals: Totals, outlook: Outlook) -> set[SellerId]:
     """
     Return the sellers whom the booked lines leave no more than they will keep.

@@ -56,6 +56,17 @@ def test_seller_page_excludes_frozen_money_from_the_amount_the_seller_will_get(o
     inspect(tab, "seller-frozen-orders")
 
 
+def test_seller_page_names_the_released_order_whose_card_refund_is_held_back(open_tab, url, shop):
+    order = shop.order(splits={"s-2": 100_00}, order_id="B-1")
+    shop.settle(line("payment", order))
+    shop.release(order)
+    shop.notify(order, "re_2", "refund refunded", 40_00)
+    tab = open_tab(url, path=f"/#{add_link(shop.harness, shop.id, 's-2')}")
+    row = tab.get_by_role("listitem").filter(has_text=CATALOGUES["en"]["balance.expected_loss"])
+    expect(row).to_contain_text(re.compile("Orders: B-1.*€36.00"))
+    inspect(tab, "seller-expected-loss")
+
+
 def test_statement_shows_a_chargeback_as_reversal_returned_fee_and_net_amount(open_tab, url, shop):
     phone = Phone(open_tab, url, add_link(shop.harness, shop.id, "s-1"))
     phone.follow("statement.title")

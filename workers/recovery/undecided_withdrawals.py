@@ -31,7 +31,7 @@ from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus
 from workers.payout.withdrawals import recovery_store as store
 from workers.payout.withdrawals.recovery_store import Undecided
-from workers.payout.withdrawals.terms_store import deduct_holdbacks
+from workers.payout.withdrawals.terms_store import find_conditions_of_terms
 from workers.recovery.decisions import WAIT_FOR_MONEY
 
 _MAY_BE_PAID = frozenset({RecoveryState.UNASKED, RecoveryState.PAID, RecoveryState.FUNDED})
@@ -88,8 +88,8 @@ class _Review:
         key = withdrawal.key
         replayed_at = self._recovery.replayed_at
         with self._engine.connect() as connection:
-            withdrawable = deduct_holdbacks(connection, {key: withdrawal.available_minor}, now=self._now)
-        if withdrawal.amount_minor <= withdrawable[key]:
+            conditions = find_conditions_of_terms(connection, [key], now=self._now)[key]
+        if withdrawal.amount_minor <= conditions.withdrawable(withdrawal.available_minor):
             self._change(withdrawal, RecoveryState.FUNDED)
             return
         until = self._now if replayed_at is None else replayed_at + WAIT_FOR_MONEY

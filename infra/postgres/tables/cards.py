@@ -138,6 +138,12 @@ settlement_lines = Table(
         "gross_minor",
         postgresql_where=text("kind = 'other' AND gross_minor > 0"),
     ),
+    # Deductions that are not booked yet, which sellers cannot withdraw.
+    Index(
+        "settlement_lines_unbooked_idx",
+        "provider",
+        postgresql_where=text("state <> 'applied' AND gross_minor < 0"),
+    ),
     Index("settlement_lines_cancelled_at_idx", "changed_at", postgresql_where=text("cancels_out")),
 )
 
@@ -259,6 +265,7 @@ card_notices = Table(
     CheckConstraint("applied_at IS NULL OR order_id IS NOT NULL", name="applied"),
     Index("card_notices_of_payment_idx", "provider", "provider_reference"),  # a new order's notices
     Index("card_notices_of_order_idx", "shop_id", "order_id"),  # an order's cases
+    Index("card_notices_recent_idx", "provider", "received_at"),  # the cases that sellers cannot withdraw
     # The overdue scan looks for their orders, and for their shops' resumption.
     Index("card_notices_early_idx", "received_at", postgresql_where=text("order_id IS NULL")),
     Index(

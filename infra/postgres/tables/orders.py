@@ -127,6 +127,8 @@ payments = Table(
     ),
     # Orders that were funded with a shortage; every audit sums them.
     Index("payments_short_idx", "shop_id", postgresql_where=text("short_minor <> 0")),
+    # Chargebacks that are not divided among sellers yet, who cannot withdraw them.
+    Index("payments_undivided_idx", "provider", postgresql_where=text("missing_minor > shared_minor")),
     # A buyer's transfer orders that a chargeback has made unpaid again.
     Index(
         "payments_charged_back_idx",

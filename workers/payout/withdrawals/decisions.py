@@ -21,6 +21,13 @@ ACCOUNT_REFUSED: Final = "account_refused"
 # Why a withdrawal is in review: its account was not paid before a password reset that the seller requested.
 NEW_AFTER_RESET: Final = "new_after_reset"
 _INSUFFICIENT: Final = Refused(Reason.INSUFFICIENT_FUNDS, "the amount exceeds the withdrawable balance")
+_HELD_BACK: Final = Refused(
+    Reason.INSUFFICIENT_FUNDS, "the amount exceeds the available balance less the holdback"
+)
+_EXPECTS_LOSS: Final = Refused(
+    Reason.INSUFFICIENT_FUNDS,
+    f"{_HELD_BACK.detail}, which includes card refunds or disputes that are not deducted yet",
+)
 
 
 class Limit(StrEnum):
@@ -177,9 +184,7 @@ def decide_withdrawal(
     if amount_minor > available_minor:
         return _INSUFFICIENT
     if amount_minor > conditions.withdrawable(available_minor):
-        return Refused(
-            Reason.INSUFFICIENT_FUNDS, "the amount exceeds the available balance less the holdback"
-        )
+        return _EXPECTS_LOSS if conditions.expected_losses else _HELD_BACK
     if amount_minor < conditions.minimum_minor:
         return Refused(Reason.BELOW_MINIMUM, f"amount: must be at least {conditions.minimum_minor}")
     until = cooling_until if cooling_until is not None and now < cooling_until else None
@@ -205,6 +210,14 @@ class DataLossImpact:
     """The seller's releases since the restore point, which may have come before or after that decision."""
     has_rival: bool = False
     """Another request for the same money is set aside."""
+
+    def ignores_expected_losses(self, *, is_replayed: bool) -> bool:
+        """
+        Whether the withdrawal may have been paid before its seller's card cases were known.
+
+        They count again once the bank is known not to have it, so that one which they stopped stays unpaid.
+        """
+        return is_replayed if self.state is None else self.state in {RecoveryState.PAID, RecoveryState.FUNDED}
 
 
 @dataclass(frozen=True, slots=True)

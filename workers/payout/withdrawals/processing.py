@@ -223,6 +223,7 @@ def decide_withdrawals(
     mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
     refused = _find_refused(work, vault, checked, changes)
     impacts = recovery_store.find_impacts(work.connection, [withdrawal.payout_id for withdrawal in checked])
+    replayed = _find_replayed_with_losses(work, checked, conditions)
     outages = find_outage_waits(work.connection)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Decision] = {}
@@ -235,6 +236,8 @@ def decide_withdrawals(
             decisions[withdrawal.payout_id] = UNKNOWN_DESTINATION if known else UNKNOWN_SELLER
             continue
         terms = conditions.get(key, Conditions())
+        impact = impacts.get(withdrawal.payout_id, DataLossImpact())
+        ignores_losses = impact.ignores_expected_losses(is_replayed=withdrawal.payout_id in replayed)
         by_balance = decide_withdrawal(
             password_ok=withdrawal.payout_id in authorised,
             amount_minor=withdrawal.amount_minor,
@@ -243,20 +246,29 @@ def decide_withdrawals(
             cooling_until=changed.cooling_until(timedelta(seconds=cooling_off_seconds), outages),
             now=work.certain_now,
             freeze=frozen.get(withdrawal.seller),
-            conditions=terms,
+            conditions=terms.without_expected_losses() if ignores_losses else terms,
             is_unverified=withdrawal.seller in unverified,
             mismatched_verdict=mismatched.get(withdrawal.destination),
             is_account_refused=withdrawal.destination in refused,
             is_new_after_reset=changed.is_new_after_reset,
         )
         left_minor = terms.withdrawable(balances.get(key, 0)) - withdrawal.amount_minor
-        impact = impacts.get(withdrawal.payout_id, DataLossImpact())
         decision = apply_data_loss_impact(by_balance, impact, left_minor=left_minor)
         if shop in spending.of_shops and _counts_towards_limits(decision):
             used = used_by_shops.get(shop, Usage())
             used_by_shops[shop] = used.with_one_more(withdrawal.amount_minor)
         decisions[withdrawal.payout_id] = decision
     return decisions
+
+
+def _find_replayed_with_losses(
+    work: UnitOfWork, withdrawals: Iterable[store.Withdrawal], conditions: Mapping[SellerCurrency, Conditions]
+) -> set[UUID]:
+    with_losses = {key for key, applying in conditions.items() if applying.expected_losses}
+    payout_ids = [
+        withdrawal.payout_id for withdrawal in withdrawals if balance_key(withdrawal) in with_losses
+    ]
+    return recovery_store.find_replayed(work.connection, payout_ids)
 
 
 def _counts_towards_limits(decision: Decision) -> bool:

@@ -59,6 +59,20 @@ def find_impacts(connection: Connection, payout_ids: Collection[UUID]) -> dict[U
     }
 
 
+def find_replayed(connection: Connection, payout_ids: Collection[UUID]) -> set[UUID]:
+    """Return those of these undecided withdrawals that a replay has brought."""
+    if not payout_ids:
+        return set()
+    query = text("""
+        SELECT payout_id FROM withdrawals AS w
+        WHERE payout_id = ANY(CAST(:ids AS uuid[])) AND (is_replayed OR EXISTS (
+            SELECT FROM password_attempts AS a
+            WHERE (a.shop_id, a.seller_id, a.payout_id) = (w.shop_id, w.seller_id, w.payout_id)
+              AND a.state IN ('waiting', 'counted') AND a.is_replayed))
+    """)
+    return set(connection.scalars(query, {"ids": uuid_array(payout_ids)}))
+
+
 def change_state(
     connection: Connection, payout_id: UUID, *, old: RecoveryState | None, new: RecoveryState
 ) -> None:

@@ -5,8 +5,10 @@ The holdback is computed and never posted. It stays in `available`, where charge
 it from.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 
+from ledger.ids import OrderId
 from ledger.money import BASIS_POINTS
 
 
@@ -52,15 +54,34 @@ def compute_holdback(terms: PayoutTerms, released_minor: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """The minimum and the holdback that apply to one seller's balance at one time; minor units."""
+    """
+    The minimum and the holdback that apply to one seller's balance at one time; minor units.
+
+    Expected losses add to the holdback of the terms. With 10.00 by the terms, and a card refund that will
+    take 36.00, a balance of 90.00 has 44.00 that can be withdrawn.
+    """
 
     minimum_minor: int = 0
+    # By the terms alone.
     holdback_minor: int = 0
+    # What card refunds and disputes will still take of each released order.
+    expected_losses: Mapping[OrderId, int] = field(default_factory=dict)
+
+    @property
+    def expected_loss_minor(self) -> int:
+        return sum(self.expected_losses.values())
+
+    def without_expected_losses(self) -> Conditions:
+        return replace(self, expected_losses={})
 
     def held_back(self, available_minor: int) -> int:
         """Return the part of an available balance that cannot be withdrawn."""
-        covered_minor = min(self.holdback_minor, available_minor)
+        covered_minor = min(self.holdback_minor + self.expected_loss_minor, available_minor)
         return max(0, covered_minor)
+
+    def held_back_for_losses(self, available_minor: int) -> int:
+        """Return the part of `held_back` that expected losses explain; they count before the terms."""
+        return min(self.expected_loss_minor, self.held_back(available_minor))
 
     def withdrawable(self, available_minor: int) -> int:
         """Return the rest of an available balance. It may be less than the minimum."""

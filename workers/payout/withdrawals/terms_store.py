@@ -1,12 +1,14 @@
 """SQL for the minimum withdrawal and the holdback."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final
 
 from sqlalchemy import Connection, Row, select, text
 from sqlalchemy.dialects.postgresql import insert
 
+from accounting.cards.expected_loss_store import find_expected_losses
 from accounting.journal.postings import SellerCurrency, key_arrays
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.tables import withdrawal_terms
@@ -52,6 +54,17 @@ def find_conditions(
 
     To decide a withdrawal, call it after `lock_available`: every release in the balance then counts here too.
     """
+    conditions = find_conditions_of_terms(connection, keys, now=now)
+    if conditions:
+        for key, losses in find_expected_losses(connection, conditions, now=now).items():
+            conditions[key] = replace(conditions[key], expected_losses=losses)
+    return conditions
+
+
+def find_conditions_of_terms(
+    connection: Connection, keys: Iterable[SellerCurrency], *, now: datetime
+) -> dict[SellerCurrency, Conditions]:
+    """Like `find_conditions`, without expected losses: a lost withdrawal may be older than their cases."""
     conditions = dict.fromkeys(keys, Conditions())
     if conditions:
         for row in connection.execute(_CONDITIONS, {**key_arrays([*conditions]), "now": now}):

@@ -13,7 +13,7 @@ from sqlalchemy import Connection
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.engine import read_now
-from ledger.ids import SellerId, ShopId
+from ledger.ids import OrderId, SellerId, ShopId
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query.sellers.unpaid_holds import sum_unpaid
 
@@ -26,6 +26,8 @@ class SellerFigures:
     # The two parts of the account `available`.
     withdrawable: int
     held_back: int
+    # The orders whose card refunds or disputes are part of `held_back`, and what each will take.
+    expected_losses: Mapping[OrderId, int]
     # The two parts of the account `held`.
     held: int
     unpaid: int
@@ -53,6 +55,7 @@ def split_balances(
             balance.currency,
             withdrawable=conditions[key].withdrawable(balance.available),
             held_back=conditions[key].held_back(balance.available),
+            expected_losses=conditions[key].expected_losses,
             held=balance.held - unpaid[key],
             unpaid=unpaid[key],
             in_payout=balance.in_payout,

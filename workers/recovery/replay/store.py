@@ -22,7 +22,7 @@ from workers.ordering.lost_decision_store import find_withheld_orders
 from workers.ordering.recovery_store import is_in_recovery_sql, is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, awaits_message_sql, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
-from workers.payout.withdrawals.terms_store import find_conditions
+from workers.payout.withdrawals.terms_store import find_conditions_of_terms
 from workers.recovery.replay.windows import RequestedWithdrawal
 
 # Who asks for a replay that no operator has requested.
@@ -597,7 +597,7 @@ def find_covered(
     if not rows:
         return set()
     keys = [SellerCurrency(row.shop_id, row.seller_id, row.currency) for row in rows]
-    conditions = find_conditions(connection, keys, now=rows[0].now)
+    conditions = find_conditions_of_terms(connection, keys, now=rows[0].now)
     return {
         withdrawals[row.place - 1]
         for row, key in zip(rows, keys, strict=True)

@@ -138,13 +138,20 @@ function describeHoldback({ holdback, ...unit }, shop) {
   return t("common.sentences", { first, second });
 }
 
+function describeExpectedLoss({ order_ids, has_more }) {
+  const orders = [...order_ids, ...(has_more ? ["…"] : [])].join(", ");
+  return t("balance.expected_loss_help", { orders });
+}
+
 function details(overview, balance) {
   const shop = overview.shop.name;
   const amount = (name, title, detail, minor) =>
     row({ lead: emblem(name), title, detail, value: money(minor, balance) });
+  const loss = balance.expected_loss;
+  const reserve = balance.held_back - loss.amount;
   const rows = [
-    balance.held_back > 0 &&
-      amount("lock", t("balance.held_back"), describeHoldback(balance, shop), balance.held_back),
+    loss.amount > 0 && amount("lock", t("balance.expected_loss"), describeExpectedLoss(loss), loss.amount),
+    reserve > 0 && amount("lock", t("balance.held_back"), describeHoldback(balance, shop), reserve),
     balance.owed > 0 && amount("alert", t("balance.owed"), t("balance.owed_help", { shop }), balance.owed),
     scheduleRow(overview, balance),
     !overview.passkey?.id && passkeyRow(overview),

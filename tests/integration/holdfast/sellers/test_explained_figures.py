@@ -145,6 +145,18 @@ def test_frozen_card_order_shows_the_cause_of_its_freeze(harness, page_of, case,
     assert balance["frozen_net"] == 45_00
 
 
+def test_card_refund_of_a_released_order_is_shown_as_held_back_for_that_order(harness, page_of):
+    shop = CardShop(harness, currency="EUR", fee_bps=1_000)
+    order = shop.order(100_00)
+    shop.settle(line("payment", order))
+    shop.release(order)
+    shop.notify(order, "re_1", "refund refunded", 40_00)
+    [balance] = page_of(shop.id)("overview")["balances"]
+    assert balance["withdrawable"] == 54_00
+    assert balance["held_back"] == 36_00
+    assert balance["expected_loss"] == {"amount": 36_00, "order_ids": [order["order_id"]], "has_more": False}
+
+
 def test_another_sellers_card_refund_is_not_shown_as_a_freeze(harness, page_of):
     shop = CardShop(harness, currency="EUR")
     order = shop.order(splits={"s-1": 60_00, "s-2": 40_00})

@@ -12,6 +12,7 @@ from infra.postgres.roles import role_name
 from infra.rabbitmq.topology import PAYMENT_BANK
 from tests.integration.workers.payout.withdrawals.withdrawal_support import money
 from tests.workflow_support.banks import NO_ANSWER, ScriptedBank, UnreliableBank
+from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid, refund_requested
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.schedules import a_run, allow_schedules
@@ -334,3 +335,26 @@ def test_withdrawal_is_funded_before_a_waiting_refund_only_if_already_paid(
         failover.work()
     expected = (ACCEPTED, REJECTED) if is_paid else (REJECTED, ACCEPTED)
     assert (failover.answers(withdrawal), failover.answers(refund)) == expected
+
+
+@pytest.mark.parametrize("is_replayed", [True, False], ids=["replayed", "undecided at the restore point"])
+@pytest.mark.parametrize(("is_paid", "answer", "left"), [(True, ACCEPTED, 0), (False, REJECTED, 90_00)])
+def test_card_refund_stops_a_lost_withdrawal_unless_the_bank_has_paid_it(
+    failover, is_replayed, is_paid, answer, left
+):
+    harness = failover.harness
+    shop = CardShop(harness, fee_bps=1_000)
+    failover = Failover(harness, harness.platform(shop.id), failover.engine)
+    order = shop.order(splits={failover.seller: 100_00})
+    shop.settle(line("payment", order))
+    harness.pass_protection(shop.id, order["order_id"])
+    harness.fire_timers("release_hold")
+    shop.notify(order, "re_1", "refund refunded", 100_00)
+    if not is_replayed:
+        request = failover.has_undecided("waiting", 90_00, is_paid=is_paid)
+    failover.go("promote", "detect", "begin_replay")
+    if is_replayed:
+        request = failover.replay_withdrawal(90_00, is_paid=is_paid)
+    failover.go("end_replay")
+    assert failover.answers(request) == answer
+    assert failover.available() == left
