@@ -16,7 +16,7 @@ _CHECKOUT: Final = Path(__file__).parents[1]
 _ENVIRONMENTS: Final = _CHECKOUT / ".local" / "interpreters"
 _LOCK: Final = _CHECKOUT / "requirements/dev.lock"
 _TEST: Final = "tests/unit/schemas/test_verdicts_on_every_interpreter.py"
-_OLDEST_MINOR: Final = 14
+_OLDEST_MINOR: Final = 15
 # What `schemas/` imports, and pytest; with what these need.
 _PACKAGES: Final = frozenset(
     {
@@ -34,7 +34,7 @@ def pinned(lock: str) -> str:
 
 
 def interpreters() -> Mapping[int, Path]:
-    """Return the oldest working interpreter of each supported Python 3 minor version, from PATH or pyenv."""
+    """Return the oldest working interpreter of each supported Python 3 minor version."""
     working: set[tuple[int, int, Path]] = set()
     for minor, program in _candidates():
         if minor >= _OLDEST_MINOR:
@@ -51,7 +51,9 @@ def interpreters() -> Mapping[int, Path]:
 
 def _candidates() -> Iterator[tuple[int, Path]]:
     pyenv = Path(os.environ.get("PYENV_ROOT") or "~/.pyenv").expanduser() / "versions"
-    for folder in (*map(Path, os.get_exec_path()), *sorted(pyenv.glob("*/bin"))):
+    # The Python that set-up installs is not on PATH.
+    running = Path(sys.base_prefix) / "bin"
+    for folder in (running, *map(Path, os.get_exec_path()), *sorted(pyenv.glob("*/bin"))):
         for path in folder.glob("python3.*"):
             if named := re.fullmatch(r"python3\.(\d+)", path.name):
                 yield int(named[1]), path

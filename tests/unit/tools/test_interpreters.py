@@ -1,6 +1,7 @@
 """Each Python interpreter validates the contract with the same package versions."""
 
 import re
+import sys
 
 from tools import interpreters
 
@@ -12,5 +13,7 @@ def test_contract_validation_packages_are_pinned_with_hashes() -> None:
     assert all("--hash=sha256:" in block for block in blocks.values())
 
 
-def test_at_least_one_python_interpreter_is_found() -> None:
-    assert interpreters.interpreters()
+def test_running_python_is_found_even_if_it_is_not_on_the_path(monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("PYENV_ROOT", str(tmp_path))
+    assert sys.version_info.minor in interpreters.interpreters()
