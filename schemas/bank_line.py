@@ -4,7 +4,7 @@ They are facts, so their content is never a reason to reject.
 """
 
 from enum import StrEnum
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Final
 
 from pydantic import BeforeValidator
 
@@ -19,6 +19,9 @@ from schemas.fields import (
     QuotedText,
     given,
 )
+
+# What the id of the credit that offsets a debit adds to the debit's, once operators have assigned that.
+OFFSET_SUFFIX: Final = ".a0"
 
 
 class CreditKind(StrEnum):

@@ -111,9 +111,8 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
     details.pop("balances", None)
     details.pop("batch", None)
     details.pop("preview", None)
-    # A dry run has only a placeholder for the approver, and a new key gets another id when it is added.
+    # A dry run has only a placeholder for the approver.
     details.pop("second_operator", None)
-    details.pop("key_id", None)
     return details
 
 

@@ -66,6 +66,9 @@ CONNECTOR: Final = (
     "REVOKE SELECT ON connector.previews, connector.payer_requests FROM {operator}",
     "GRANT EXECUTE ON FUNCTION note_file_taken TO {bank}",
     "GRANT EXECUTE ON FUNCTION pause_for_debit TO {bank}",
+    # Enough to see that operators have assigned a debit, which then pays no provider's settlement.
+    "GRANT USAGE ON SCHEMA connector TO {bank_events}",
+    "GRANT SELECT (statement_line) ON connector.payment_decisions, connector.lines TO {bank_events}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
     "GRANT SELECT (end_to_end_id, state, is_cancelled) ON connector.transfers TO {payout}",
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
@@ -86,7 +89,8 @@ ABOUT_CONNECTOR: Final = (
     " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"
     " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay,"
     " which payments have left or are cancelled, and the amounts of statement entries. `holdfast_relay` and"
-    " `holdfast_viewer` can read the amounts of statement entries and payments. No other role has access."
+    " `holdfast_viewer` can read the amounts of statement entries and payments. `holdfast_bank_events` can"
+    " read the ids of statement entries. No other role has access."
     " When operators bank by hand, `holdfast_approvals` inserts their requests, and only `holdfast_bank` can"
     " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
     " the function `note_file_taken`, under the operator who asked. Through the function `pause_for_debit` it"

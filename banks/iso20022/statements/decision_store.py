@@ -8,8 +8,6 @@ from sqlalchemy import Connection, text
 from banks.iso20022.payments.store import Row
 from infra.postgres.lookups import lookup_sql
 
-# What the id of the credit that offsets an assigned debit adds to the debit's.
-OFFSET_SUFFIX: Final = ".a0"
 # In the id of the statement that has an assignment's lines.
 SUPPLEMENT_MARK: Final = "+assigned-"
 

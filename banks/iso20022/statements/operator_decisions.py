@@ -18,11 +18,11 @@ from sqlalchemy import Connection
 
 from banks.iso20022.payments import file_store, store
 from banks.iso20022.statements import decision_store, reading_store
-from banks.iso20022.statements.decision_store import OFFSET_SUFFIX, SUPPLEMENT_MARK
+from banks.iso20022.statements.decision_store import SUPPLEMENT_MARK
 from banks.iso20022.statements.lines import MAX_ID, describe_supplement
 from banks.iso20022.transport.kept_files import append_durably
 from infra.failpoints import failpoint
-from schemas.bank_line import CreditKind, DebitKind
+from schemas.bank_line import OFFSET_SUFFIX, CreditKind, DebitKind
 
 log = structlog.get_logger(__name__)
 

@@ -34,6 +34,7 @@ from workers.payment.settlements.decisions import (
 from workers.payment.settlements.handlers import request_booking, resume_settlements
 from workers.payment.settlements.records import BankEntry, Provider, Settlement
 from workers.payment.settlements.review_store import LineInReview, OffsetLine
+from workers.payment.statement_entries.assignments import require_unassigned_debit
 
 # Each line is an action that the approver is shown.
 _MAX_LINES_AT_ONCE: Final = 10_000
@@ -127,6 +128,8 @@ def _lock_entry(context: Context, bank_id: str, statement_line: str, shop_id: Sh
         raise CommandFailed(
             f"bank {bank_id} has no unused entry {statement_line} in suspense: see `holdfast suspense list`"
         )
+    if entry.amount_minor < 0:
+        require_unassigned_debit(context.connection, entry.entry_id)
     if entry.shop_id not in {None, shop_id}:
         raise CommandFailed(
             f"credit {statement_line} belongs to shop {entry.shop_id}, according to its account or reference"

@@ -21,7 +21,11 @@ from accounting.reconciliation.settlement_store import (
     returned_in_sql,
 )
 from accounting.reconciliation.standing_rule_store import quoted_orders_sql, unpaid_transfers_sql
-from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
+from accounting.reconciliation.suspense import (
+    is_assigned_debit_sql,
+    is_unmatched_credit_sql,
+    is_unmatched_debit_sql,
+)
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows
@@ -266,13 +270,13 @@ _UNUSED_DEBITS: Final = f"""
 
 
 def find_unused_entries(connection: Connection, currency: str, amounts: Collection[int]) -> list[BankEntry]:
-    """Return the entries in suspense that have one of these amounts, except debits that name a credit."""
+    """Return the entries in suspense that have one of these amounts, except debits that await a credit."""
     rows = connection.execute(
         text(f"""
             {_UNUSED_CREDITS} AND currency = :currency AND amount_minor = ANY(CAST(:amounts AS numeric[]))
             UNION ALL
             {_UNUSED_DEBITS} AND currency = :currency AND -amount_minor = ANY(CAST(:amounts AS numeric[]))
-              AND takes_back IS NULL
+              AND takes_back IS NULL AND NOT {is_assigned_debit_sql("bank_debits")}
         """),
         {"currency": currency, "amounts": array_of(list(amounts))},
     )
@@ -302,10 +306,17 @@ def find_unnamed_credits(connection: Connection, entry_ids: Collection[UUID]) ->
 
 
 def lock_unused_entry(connection: Connection, entry: BankEntry) -> BankEntry | None:
-    """Lock an entry and read it again; None if it has left suspense."""
+    """Lock an entry and read it again; None if it has left suspense, or operators have assigned it."""
     query = f"{_UNUSED_CREDITS} AND credit_id" if entry.amount_minor > 0 else f"{_UNUSED_DEBITS} AND debit_id"
     row = connection.execute(text(f"{query} = :id FOR UPDATE"), {"id": entry.entry_id}).one_or_none()
-    return None if row is None else BankEntry(**row._asdict())
+    if row is None or (entry.amount_minor < 0 and _is_assigned(connection, entry.entry_id)):
+        return None
+    return BankEntry(**row._asdict())
+
+
+def _is_assigned(connection: Connection, debit_id: UUID) -> bool:
+    query = text(f"SELECT {is_assigned_debit_sql('d')} FROM bank_debits AS d WHERE debit_id = :id")
+    return bool(connection.scalar(query, {"id": debit_id}))
 
 
 def lock_named_entry(connection: Connection, bank_id: str, statement_line: str) -> BankEntry | None:

@@ -21,6 +21,7 @@ from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState
 from schemas.bank_line import DebitKind
 from workers.payment.statement_entries import suspense_store
+from workers.payment.statement_entries.assignments import require_unassigned_debit
 from workers.payment.statement_entries.suspense import BookedAs
 from workers.payment.statement_entries.suspense_store import OutgoingDebit
 from workers.payout.bank_reports.handlers import assign_account, clear_from_suspense
@@ -91,6 +92,7 @@ class MatchRefund(RefundCommand):
         return Result(details | {"again": False}, text)
 
     def _require_free(self, connection: Connection, debit: OutgoingDebit) -> None:
+        require_unassigned_debit(connection, debit.debit_id)
         if debit.credit_id is not None:
             raise CommandFailed(f"debit {self.line} reverses a credit: choose another entry")
         if debit.booked_as not in {None, *OWN_BOOKINGS}:

@@ -23,6 +23,7 @@ from workers.payment.orders.store import mark_unfunded
 from workers.payment.settlements import store as settlement_store
 from workers.payment.settlements.handlers import request_booking
 from workers.payment.statement_entries import part_store, store, suspense_store
+from workers.payment.statement_entries.assignments import require_unassigned_debit
 from workers.payment.statement_entries.decisions import (
     Credited,
     Match,
@@ -325,6 +326,7 @@ def decide_debit(work: UnitOfWork, *, bank_id: str, statement_line: str, takes_b
     debit = suspense_store.lock_debit(work.connection, bank_id, statement_line)
     if debit is None:
         raise CommandFailed(f"bank {bank_id} has reported no debit {statement_line}")
+    require_unassigned_debit(work.connection, debit.debit_id)
     decided = Decided(debit.debit_id, debit.amount_minor, debit.currency)
     reversed_line = debit.reversed_line
     if debit.kind == store.SPLIT:
@@ -552,6 +554,8 @@ def book_entry(work: UnitOfWork, *, bank_id: str, statement_line: str, as_: Book
             "matched to an order, reversed, or partly returned" if is_credit else "a reversal of a credit"
         )
         raise CommandFailed(f"entry {statement_line} is not in suspense: it is {what}")
+    if not is_credit:
+        require_unassigned_debit(work.connection, row.line_id)
     store.mark_booked(work.connection, "bank_credits" if is_credit else "bank_debits", row.line_id, as_.value)
     if as_ is BookedAs.FUNDING:
         kind = PostingKind.OWN_MONEY_IN if is_credit else PostingKind.OWN_MONEY_OUT

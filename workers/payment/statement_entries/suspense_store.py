@@ -9,7 +9,12 @@ from sqlalchemy import Connection, case, func, select, text, update
 
 from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
-from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_or_booked_sql
+from accounting.reconciliation.suspense import (
+    IS_OPEN_CREDIT,
+    is_assigned_debit_sql,
+    is_unmatched_debit_sql,
+    is_unmatched_or_booked_sql,
+)
 from infra.postgres.tables import bank_credits, bank_debits, holds, payments
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.bank_line import CreditKind, DebitKind
@@ -131,6 +136,28 @@ def lock_debit(connection: Connection, bank_id: str, statement_line: str) -> Sto
         .with_for_update(of=bank_debits)
     ).one_or_none()
     return None if row is None else StoredDebit(**row._asdict())
+
+
+class DebitAssignment(NamedTuple):
+    statement_line: str
+    is_assigned: bool
+    # The bank connector has reported it as no payment, charge or reversal.
+    is_assignable: bool
+    # The connector has yet to read its files and operators' decisions again after a data loss.
+    has_unproven_loss: bool
+
+
+def find_assignment(connection: Connection, debit_id: UUID) -> DebitAssignment | None:
+    """Return whether a locked debit is assigned to a payment file; None if it is not in suspense."""
+    query = text(f"""
+        SELECT statement_line, {is_assigned_debit_sql("d")} AS is_assigned,
+               kind IS NOT DISTINCT FROM 'other'
+                   AND bank_id IN (SELECT bank_id FROM connector.journal) AS is_assignable,
+               EXISTS (SELECT FROM unproven_losses) AS has_unproven_loss
+        FROM bank_debits AS d WHERE debit_id = :debit AND {is_unmatched_debit_sql("d")}
+    """)
+    row = connection.execute(query, {"debit": debit_id}).one_or_none()
+    return None if row is None else DebitAssignment(**row._asdict())
 
 
 class StoredEntry(NamedTuple):
