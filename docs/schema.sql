@@ -29,37 +29,39 @@ CREATE FUNCTION public.approve_proposal(id bigint, because text, in_json boolean
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'public', 'pg_temp'
     AS $$
-        DECLARE
-            me text := acting_operator('');
-            asked proposals;
-            problem text;
-        BEGIN
-            SELECT * INTO asked FROM proposals WHERE proposal_id = id FOR UPDATE;
-            -- Of one that is approved already the approver may ask again what became of it.
-            IF asked.decided_login = session_user AND asked.state IN ('approved', 'done') THEN
-                RETURN;
-            END IF;
-            PERFORM FROM operators WHERE login = asked.proposed_login AND removed_at IS NULL FOR SHARE;
-            problem := CASE
-                WHEN asked.proposal_id IS NULL THEN format('there is no proposal %s', id)
-                WHEN asked.state <> 'proposed' THEN format('proposal %s is %s', id, asked.state)
-                WHEN asked.expires_at <= clock_timestamp() THEN format('proposal %s has expired', id)
-                WHEN NOT FOUND THEN format('proposal %s is of %s, who is no operator any more', id,
-                                           asked.proposed_by)
-                WHEN asked.proposed_login = session_user OR asked.proposed_by = me
-                    THEN format('proposal %s is your own: it takes another operator', id)
-                WHEN NOT EXISTS (SELECT FROM operators WHERE login = session_user AND removed_at IS NULL
-                                                         AND roles && asked.takes_role)
-                    THEN format('proposal %s takes the role %s, which %s has not', id,
-                                array_to_string(asked.takes_role, ' or '), me)
-            END;
-            IF problem IS NOT NULL THEN
-                RAISE EXCEPTION USING ERRCODE = 'HF001', MESSAGE = problem;
-            END IF;
-            UPDATE proposals SET state = 'approved', decided_by = me, decided_login = session_user,
-                                 decided_why = because, decided_at = clock_timestamp(), as_json = in_json
-            WHERE proposal_id = id;
-        END $$;
+DECLARE
+    me text := acting_operator('');
+    asked proposals;
+    problem text;
+BEGIN
+    SELECT * INTO asked FROM proposals WHERE proposal_id = id FOR UPDATE;
+    -- Of one that is approved already the approver may ask again what became of it.
+    IF asked.decided_login = session_user AND asked.state IN ('approved', 'done') THEN
+        RETURN;
+    END IF;
+    PERFORM FROM operators WHERE login = asked.proposed_login AND removed_at IS NULL FOR SHARE;
+    problem := CASE
+        WHEN asked.proposal_id IS NULL THEN format('there is no proposal %s', id)
+        WHEN asked.state = 'refused' THEN format('proposal %s is refused: %s', id, asked.complained)
+        WHEN asked.state <> 'proposed' THEN format('proposal %s is %s', id, asked.state)
+        WHEN asked.expires_at <= clock_timestamp() THEN format('proposal %s has expired', id)
+        WHEN NOT FOUND THEN format('proposal %s is of %s, who is no operator any more', id,
+                                   asked.proposed_by)
+        WHEN asked.proposed_login = session_user OR asked.proposed_by = me
+            THEN format('proposal %s is your own: it takes another operator', id)
+        WHEN NOT EXISTS (SELECT FROM operators WHERE login = session_user AND removed_at IS NULL
+                                                 AND roles && asked.takes_role)
+            THEN format('proposal %s takes the role %s, which %s has not', id,
+                        array_to_string(asked.takes_role, ' or '), me)
+    END;
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION USING ERRCODE = 'HF001', MESSAGE = problem;
+    END IF;
+    UPDATE proposals SET state = 'approved', decided_by = me, decided_login = session_user,
+                         decided_why = because, decided_at = clock_timestamp(), as_json = in_json
+    WHERE proposal_id = id;
+END
+$$;
 
 CREATE FUNCTION public.changes_after_release(of_shop text, since timestamp with time zone, until timestamp with time zone) RETURNS TABLE(seller_id text, currency text, at timestamp with time zone, cause_id uuid, kind text, order_id text, fees bigint, refunds bigint, clawbacks bigint)
     LANGUAGE sql STABLE PARALLEL SAFE
@@ -199,45 +201,48 @@ CREATE FUNCTION public.freeze_seller(of_shop text, of_seller text, new_id uuid, 
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
-    DECLARE
-        me text := acting_operator(said);
-        moment timestamptz;
-        raw bytea := substring(uuid_send(new_id) FOR 6)
-            || substring(sha256(convert_to('seller_frozen|', 'UTF8') || uuid_send(new_id)) FOR 10);
-        event uuid := CAST(encode(set_byte(set_byte(raw, 6, (get_byte(raw, 6) & 15) | 128),
-                                           8, (get_byte(raw, 8) & 63) | 128), 'hex') AS uuid);
-    BEGIN
-        IF NOT EXISTS (SELECT FROM sellers WHERE (shop_id, seller_id) = (of_shop, of_seller))
-           AND (of_seller = ''
-                OR NOT EXISTS (SELECT FROM balance_lines WHERE (shop_id, seller_id) = (of_shop, of_seller)))
-        THEN
-            RAISE EXCEPTION USING ERRCODE = 'HF001',
-                MESSAGE = format('shop %s has no seller %s', of_shop, of_seller);
-        END IF;
-        -- AdvisoryLock.PAYOUT_PAUSES: waits for workers that are marking transfers for submission.
-        PERFORM pg_advisory_xact_lock(6338102957);
-        moment := clock_timestamp();
-        UPDATE seller_freezes SET ended_at = moment
-        WHERE (shop_id, seller_id) = (of_shop, of_seller) AND ended_at IS NULL
-          AND (reason, is_silent) <> (for_reason, silent);
-        INSERT INTO seller_freezes (freeze_id, shop_id, seller_id, reason, is_silent, frozen_at)
-        VALUES (new_id, of_shop, of_seller, for_reason, silent, moment)
-        ON CONFLICT (shop_id, seller_id) WHERE ended_at IS NULL DO NOTHING;
-        IF NOT FOUND THEN
-            RETURN false;
-        END IF;
-        IF NOT silent THEN
-            INSERT INTO events (event_id, shop_id, type, occurred_at, data)
-            SELECT event, of_shop, 'seller.frozen', moment, row_to_json(data)
-            FROM (SELECT of_seller AS seller_id, for_reason AS reason,
-                         CAST(extract(epoch FROM clock_timestamp()) * 1000000 AS bigint) AS sequence) AS data;
-            INSERT INTO outbox (shop_id, type, event_ids, created_at, next_attempt_at)
-            VALUES (of_shop, 'seller.frozen', ARRAY[event], moment, moment);
-        END IF;
+DECLARE
+    me text := acting_operator(said);
+    moment timestamptz;
+    raw bytea := substring(uuid_send(new_id) FOR 6)
+        || substring(sha256(convert_to('seller_frozen|', 'UTF8') || uuid_send(new_id)) FOR 10);
+    event uuid := CAST(encode(set_byte(set_byte(raw, 6, (get_byte(raw, 6) & 15) | 128),
+                                       8, (get_byte(raw, 8) & 63) | 128), 'hex') AS uuid);
+BEGIN
+    IF NOT EXISTS (SELECT FROM sellers WHERE (shop_id, seller_id) = (of_shop, of_seller))
+       AND (of_seller = ''
+            OR NOT EXISTS (SELECT FROM balance_lines WHERE (shop_id, seller_id) = (of_shop, of_seller)))
+    THEN
+        RAISE EXCEPTION USING ERRCODE = 'HF001',
+            MESSAGE = format('shop %s has no seller %s', of_shop, of_seller);
+    END IF;
+    -- AdvisoryLock.PAYOUT_PAUSES: waits for workers that are marking transfers for submission.
+    PERFORM pg_advisory_xact_lock(6338102957);
+    moment := clock_timestamp();
+    UPDATE seller_freezes SET ended_at = moment
+    WHERE (shop_id, seller_id) = (of_shop, of_seller) AND ended_at IS NULL
+      AND (reason, is_silent) <> (for_reason, silent);
+    INSERT INTO seller_freezes (freeze_id, shop_id, seller_id, reason, is_silent, frozen_at)
+    VALUES (new_id, of_shop, of_seller, for_reason, silent, moment)
+    ON CONFLICT (shop_id, seller_id) WHERE ended_at IS NULL DO NOTHING;
+    IF NOT FOUND THEN
         PERFORM record_stop(me, 'seller_frozen', of_shop || '/' || of_seller, because,
-                            jsonb_build_object('freeze_id', new_id, 'reason', for_reason, 'silent', silent));
-        RETURN true;
-    END $$;
+                            jsonb_build_object('reason', for_reason, 'silent', silent, 'repeated', true));
+        RETURN false;
+    END IF;
+    IF NOT silent THEN
+        INSERT INTO events (event_id, shop_id, type, occurred_at, data)
+        SELECT event, of_shop, 'seller.frozen', moment, row_to_json(data)
+        FROM (SELECT of_seller AS seller_id, for_reason AS reason,
+                     CAST(extract(epoch FROM clock_timestamp()) * 1000000 AS bigint) AS sequence) AS data;
+        INSERT INTO outbox (shop_id, type, event_ids, created_at, next_attempt_at)
+        VALUES (of_shop, 'seller.frozen', ARRAY[event], moment, moment);
+    END IF;
+    PERFORM record_stop(me, 'seller_frozen', of_shop || '/' || of_seller, because,
+                        jsonb_build_object('freeze_id', new_id, 'reason', for_reason, 'silent', silent));
+    RETURN true;
+END
+$$;
 
 CREATE FUNCTION public.give_instruction(named text, with_content jsonb, with_sealed bytea, because text, in_json boolean) RETURNS bigint
     LANGUAGE sql SECURITY DEFINER
@@ -486,6 +491,30 @@ CREATE FUNCTION public.note_full_audit(messages bigint, ok boolean) RETURNS void
             VALUES (session_user, 'audited_in_full', 'the books', '',
                     jsonb_build_object('messages', messages, 'ok', ok), session_user)
         $$;
+
+CREATE FUNCTION public.note_pause_cause() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $_$
+DECLARE
+    in_force_since timestamptz;
+BEGIN
+    EXECUTE format('SELECT paused_at FROM %I WHERE shop_id = $1 %s FOR UPDATE', TG_TABLE_NAME,
+                   CASE TG_ARGV[0] WHEN 'releases' THEN 'AND resumed_at IS NULL' END)
+    INTO in_force_since USING NEW.shop_id;
+    -- A worker reports its finding in each round.
+    IF NEW.paused_by = 'holdfast' AND EXISTS (
+        SELECT FROM pause_causes
+        WHERE (kind, shop_id, paused_by, reason) = (TG_ARGV[0], NEW.shop_id, NEW.paused_by, NEW.reason)
+          AND paused_at >= in_force_since)
+    THEN
+        RETURN NEW;
+    END IF;
+    INSERT INTO pause_causes (kind, shop_id, paused_by, reason, is_repeat)
+    VALUES (TG_ARGV[0], NEW.shop_id, NEW.paused_by, NEW.reason, in_force_since IS NOT NULL);
+    RETURN NEW;
+END
+$_$;
 
 CREATE FUNCTION public.note_progress(content text, kid text, signature bytea) RETURNS void
     LANGUAGE sql SECURITY DEFINER
@@ -802,15 +831,20 @@ CREATE FUNCTION public.suspend_shop(which text, said text, because text) RETURNS
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'public', 'pg_temp'
     AS $$
-        DECLARE
-            me text := acting_operator(said);
-        BEGIN
-            UPDATE shops SET state = 'suspended' WHERE shop_id = which AND state = 'active';
-            IF FOUND THEN
-                PERFORM record_stop(me, 'shop_suspended', which, because, '{}');
-            END IF;
-            RETURN FOUND;
-        END $$;
+DECLARE
+    me text := acting_operator(said);
+    was text;
+BEGIN
+    SELECT state INTO was FROM shops WHERE shop_id = which FOR NO KEY UPDATE;
+    IF was = 'active' THEN
+        UPDATE shops SET state = 'suspended' WHERE shop_id = which;
+        PERFORM record_stop(me, 'shop_suspended', which, because, '{}');
+    ELSIF was = 'suspended' THEN
+        PERFORM record_stop(me, 'shop_suspended', which, because, '{"repeated": true}');
+    END IF;
+    RETURN was IS NOT DISTINCT FROM 'active';
+END
+$$;
 
 CREATE FUNCTION public.taken_from_hold(of_hold uuid) RETURNS TABLE(at timestamp with time zone, kind text, refunds bigint, provider_refunds bigint, clawbacks bigint, netted bigint)
     LANGUAGE sql STABLE PARALLEL SAFE
@@ -2365,6 +2399,25 @@ CREATE TABLE public.password_resets (
     CONSTRAINT password_resets_two_names_check CHECK ((lower(TRIM(BOTH FROM decided_by)) <> lower(TRIM(BOTH FROM proposed_by))))
 );
 
+CREATE TABLE public.pause_causes (
+    cause_id bigint NOT NULL,
+    kind text NOT NULL,
+    shop_id text NOT NULL,
+    paused_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    paused_by text NOT NULL,
+    reason text NOT NULL,
+    is_repeat boolean NOT NULL
+);
+
+ALTER TABLE public.pause_causes ALTER COLUMN cause_id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME public.pause_causes_cause_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
 CREATE TABLE public.payout_pauses (
     shop_id text NOT NULL,
     paused_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -2941,6 +2994,13 @@ CREATE TABLE public.shops (
     CONSTRAINT shops_state_check CHECK ((state = ANY (ARRAY['active'::text, 'suspended'::text])))
 );
 
+CREATE TABLE public.shortfall_pauses (
+    shop_id text NOT NULL,
+    paused_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    paused_by text NOT NULL,
+    reason text NOT NULL
+);
+
 CREATE TABLE public.signed_messages (
     proof_id uuid NOT NULL,
     received_at timestamp with time zone NOT NULL,
@@ -2963,6 +3023,9 @@ CREATE VIEW public.signing_keys WITH (security_barrier='true') AS
 CREATE VIEW public.stopped_payouts AS
  SELECT payout_pauses.shop_id
    FROM public.payout_pauses
+UNION ALL
+ SELECT '*'::text AS shop_id
+   FROM public.shortfall_pauses
 UNION ALL
  SELECT '*'::text AS shop_id
   WHERE (EXISTS ( SELECT
@@ -3138,9 +3201,10 @@ CREATE VIEW public.transfer_gate AS
                        FROM public.seller_freezes
                       WHERE (((seller_freezes.shop_id = w.shop_id) AND (seller_freezes.seller_id = w.seller_id)) AND (seller_freezes.ended_at IS NULL))
                      OFFSET 0)) THEN 'frozen'::text
-                    WHEN (EXISTS ( SELECT
+                    WHEN ((EXISTS ( SELECT
                        FROM public.payout_pauses
-                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, w.shop_id])))) THEN 'paused'::text
+                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, w.shop_id])))) OR (EXISTS ( SELECT
+                       FROM public.shortfall_pauses))) THEN 'paused'::text
                     WHEN ((place.stage <> 'bank'::text) AND ( SELECT (debt.owed_minor > ( SELECT COALESCE(sum(other.amount_minor), (0)::numeric) AS "coalesce"
                                FROM ((public.withdrawals other
                                  JOIN LATERAL ( SELECT transfers.end_to_end_id,
@@ -3239,9 +3303,10 @@ CREATE VIEW public.transfer_gate AS
                 CASE
                     WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
-                    WHEN (EXISTS ( SELECT
+                    WHEN ((EXISTS ( SELECT
                        FROM public.payout_pauses
-                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, p.shop_id])))) THEN 'paused'::text
+                      WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, p.shop_id])))) OR (EXISTS ( SELECT
+                       FROM public.shortfall_pauses))) THEN 'paused'::text
                     ELSE NULL::text
                 END AS "case"
            FROM ((public.transfers t
@@ -3304,9 +3369,10 @@ CREATE VIEW public.transfer_gate AS
                         ELSE NULL::text
                     END,
                     CASE
-                        WHEN (EXISTS ( SELECT
+                        WHEN ((EXISTS ( SELECT
                            FROM public.payout_pauses
-                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) THEN 'paused'::text
+                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id])))) OR (EXISTS ( SELECT
+                           FROM public.shortfall_pauses))) THEN 'paused'::text
                         ELSE NULL::text
                     END)
                 END AS "coalesce"
@@ -3395,9 +3461,10 @@ CREATE VIEW public.transfer_gate AS
                               WHERE (payments.payment_id = r.payment_id)
                              LIMIT 1) p),
                     CASE
-                        WHEN (EXISTS ( SELECT
+                        WHEN ((EXISTS ( SELECT
                            FROM public.payout_pauses
-                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id, b.rule_shop_id])))) THEN 'paused'::text
+                          WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, r.shop_id, b.rule_shop_id])))) OR (EXISTS ( SELECT
+                           FROM public.shortfall_pauses))) THEN 'paused'::text
                         ELSE NULL::text
                     END)
                 END AS "coalesce"
@@ -3440,7 +3507,9 @@ CREATE VIEW public.transfer_verdicts AS
             WHEN (e.verdict = 'not_made'::text) THEN 'cancel'::text
             WHEN (EXISTS ( SELECT
                FROM public.payout_pauses
-              WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, '*'::text])))) THEN 'wait'::text
+              WHERE (payout_pauses.shop_id = '*'::text))) THEN 'wait'::text
+            WHEN (EXISTS ( SELECT
+               FROM public.shortfall_pauses)) THEN 'wait'::text
             ELSE 'send'::text
         END AS verdict,
         CASE
@@ -3878,6 +3947,9 @@ ALTER TABLE ONLY public.password_resets
 ALTER TABLE ONLY public.password_resets
     ADD CONSTRAINT password_resets_shop_id_event_id_key UNIQUE (shop_id, event_id);
 
+ALTER TABLE ONLY public.pause_causes
+    ADD CONSTRAINT pause_causes_pkey PRIMARY KEY (cause_id);
+
 ALTER TABLE ONLY public.payments
     ADD CONSTRAINT payments_pkey PRIMARY KEY (payment_id);
 
@@ -4006,6 +4078,9 @@ ALTER TABLE ONLY public.shop_tolerances
 
 ALTER TABLE ONLY public.shops
     ADD CONSTRAINT shops_pkey PRIMARY KEY (shop_id);
+
+ALTER TABLE ONLY public.shortfall_pauses
+    ADD CONSTRAINT shortfall_pauses_pkey PRIMARY KEY (shop_id);
 
 ALTER TABLE ONLY public.signed_messages
     ADD CONSTRAINT signed_messages_pkey PRIMARY KEY (proof_id);
@@ -4553,6 +4628,8 @@ CREATE TRIGGER operators_logged AFTER INSERT OR DELETE OR UPDATE ON public.opera
 
 CREATE TRIGGER password_resets_logged AFTER INSERT OR DELETE OR UPDATE ON public.password_resets FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{reset_id}', '{}');
 
+CREATE TRIGGER payout_pauses_cause BEFORE INSERT ON public.payout_pauses FOR EACH ROW EXECUTE FUNCTION public.note_pause_cause('payouts');
+
 CREATE TRIGGER payout_pauses_logged AFTER INSERT OR DELETE OR UPDATE ON public.payout_pauses FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
 
 CREATE TRIGGER postings_insert_only BEFORE DELETE OR UPDATE OR TRUNCATE ON public.postings FOR EACH STATEMENT EXECUTE FUNCTION public.refuse_change();
@@ -4562,6 +4639,8 @@ CREATE TRIGGER proposals_logged AFTER INSERT OR DELETE OR UPDATE ON public.propo
 CREATE TRIGGER providers_logged AFTER INSERT OR DELETE OR UPDATE ON public.providers FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{provider}', '{}');
 
 CREATE TRIGGER reference_prefixes_logged AFTER INSERT OR DELETE OR UPDATE ON public.reference_prefixes FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{prefix}', '{}');
+
+CREATE TRIGGER release_pauses_cause BEFORE INSERT ON public.release_pauses FOR EACH ROW EXECUTE FUNCTION public.note_pause_cause('releases');
 
 CREATE TRIGGER release_pauses_logged AFTER INSERT OR DELETE OR UPDATE ON public.release_pauses FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,paused_at}', '{}');
 
@@ -4586,6 +4665,10 @@ CREATE TRIGGER shop_payouts_logged AFTER INSERT OR DELETE OR UPDATE ON public.sh
 CREATE TRIGGER shop_tolerances_logged AFTER INSERT OR DELETE OR UPDATE ON public.shop_tolerances FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,currency}', '{}');
 
 CREATE TRIGGER shops_logged AFTER INSERT OR DELETE OR UPDATE ON public.shops FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
+
+CREATE TRIGGER shortfall_pauses_cause BEFORE INSERT ON public.shortfall_pauses FOR EACH ROW EXECUTE FUNCTION public.note_pause_cause('shortfall');
+
+CREATE TRIGGER shortfall_pauses_logged AFTER INSERT OR DELETE OR UPDATE ON public.shortfall_pauses FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id}', '{}');
 
 CREATE TRIGGER transfer_reviews_logged AFTER INSERT OR DELETE OR UPDATE ON public.transfer_reviews FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{payout_id}', '{}');
 

@@ -1,7 +1,7 @@
 """SQL that every command shares: the action log, its preconditions, and the guarded database functions."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
@@ -77,6 +77,12 @@ class LoggedAction:
     details: Mapping[str, Any]
 
 
+_LOGGED: Final = operator_actions.c[
+    "action_id", "acted_at", "operator", "database_login", "proposal_id",
+    "action", "subject", "reason", "details",
+]  # fmt: skip
+
+
 def find_actions(
     connection: Connection,
     *,
@@ -88,10 +94,7 @@ def find_actions(
 ) -> list[LoggedAction]:
     """Return actions, the latest first; None leaves a filter out."""
     log = operator_actions.c
-    query = select(
-        *log["action_id", "acted_at", "operator", "database_login", "proposal_id"],
-        *log["action", "subject", "reason", "details"],
-    )
+    query = select(*_LOGGED)
     for column, value in ((log.operator, operator), (log.action, action), (log.subject, subject)):
         if value is not None:
             query = query.where(column == value)
@@ -99,6 +102,15 @@ def find_actions(
         query = query.where(log.acted_at >= since)
     rows = connection.execute(query.order_by(log.action_id.desc()).limit(limit))
     return [LoggedAction(**row._asdict()) for row in rows]
+
+
+def find_later_actions(
+    connection: Connection, subject: str, actions: Collection[str], *, since: datetime
+) -> list[LoggedAction]:
+    """Return these actions on a subject after a time, oldest first."""
+    log = operator_actions.c
+    query = select(*_LOGGED).where(log.subject == subject, log.action.in_(actions), log.acted_at > since)
+    return [LoggedAction(**row._asdict()) for row in connection.execute(query.order_by(log.action_id))]
 
 
 def is_registered(connection: Connection, kind: str, sender_id: str) -> bool:

@@ -40,5 +40,6 @@ These tables are covered only in part:
   verify the signed record of a file's deletion.
 - `subtotals`, `cash_subtotals`, `seal`: recomputed from postings.
 - `bank_cursors`, `proven_marks`, `webhook_secrets`: authenticated with keys that the database does not hold.
+- `pause_causes`: not checked; deleting a row can keep open a proposal that a second pause has closed.
 - `outbox`: every recent event must have passed through it; commands are not checked.
 """

@@ -151,10 +151,10 @@ def find_due_days(
     Return each currency's days that have a closed statement not yet covered by a record.
 
     Only past days count: during a day, the ledger is ahead of the last statement. A day is skipped if it
-    ended, or one of its statements closed, within `settled_seconds`, if its lines are still being compared
-    with our instructions, or if a reversal awaits its clawback: work in flight between two workers would look
-    like missing money. `look_again` adds the latest day of each subject that awaits an operator, who may have
-    acted since.
+    ended, or a statement of it or of a later past day closed, within `settled_seconds`, if its lines are
+    still being compared with our instructions, or if a reversal awaits its clawback: work in flight between
+    two workers would look like missing money. `look_again` adds the latest day of each subject that awaits an
+    operator, who may have acted since.
     """
     return [
         DueDay(*row)
@@ -162,15 +162,10 @@ def find_due_days(
     ]
 
 
-def find_failed_days(connection: Connection, currency: str, *, after: date) -> list[date]:
-    """Return a currency's later days on which the latest record of some subject is not OK."""
-    query = text(f"""
-        SELECT DISTINCT day FROM (
-            SELECT DISTINCT ON (kind, subject, day) day, verdict FROM day_records
-            WHERE currency = :currency AND day > :after ORDER BY kind, subject, day, number DESC
-        ) AS latest WHERE verdict <> '{DayOutcome.OK}'
-    """)
-    return [*connection.scalars(query, {"currency": currency, "after": after})]
+def find_later_days(connection: Connection, currency: str, *, after: date) -> list[date]:
+    """Return a currency's later days that have a record."""
+    of = day_records.c
+    return [*connection.scalars(select(of.day).where(of.currency == currency, of.day > after).distinct())]
 
 
 _LAST: Final = "ORDER BY kind DESC, subject DESC, currency DESC, day DESC, number DESC LIMIT 1"
@@ -197,6 +192,15 @@ _AWAITS_CLAWBACK: Final = f"""
     WHERE d.payment_id IS NOT NULL AND d.received_at > statement_timestamp() - {_INCOMPLETE_WAIT}
       AND d.currency = days.currency AND {awaits_clawback_sql("p", "h")}
 """
+
+
+def _has_ended_sql(day: str) -> str:
+    return (
+        f"CAST({day} + 1 AS timestamp) AT TIME ZONE 'UTC'"
+        " <= clock_timestamp() - make_interval(secs => :settled)"
+    )
+
+
 _DUE: Final = f"""
     WITH days AS (
         SELECT a.currency, s.last_day AS day, a.bank_id || '/' || a.account_key AS subject,
@@ -211,14 +215,14 @@ _DUE: Final = f"""
         HAVING max(s.received_at) > clock_timestamp() - {_LOOKS_BACK}
     )
     SELECT currency, day, true FROM days
-    WHERE CAST(day + 1 AS timestamp) AT TIME ZONE 'UTC' <= clock_timestamp() - make_interval(secs => :settled)
+    WHERE {_has_ended_sql("day")}
       AND closed > coalesce((
             SELECT max(statements) FROM day_records AS r
             WHERE (r.kind, r.subject, r.currency, r.day)
                 = ('{DayRecordKind.RECONCILIATION}', days.subject, days.currency, days.day)), -1)
       AND NOT EXISTS (
             SELECT FROM bank_statements AS s
-            WHERE (s.currency, s.last_day) = (days.currency, days.day)
+            WHERE s.currency = days.currency AND s.last_day >= days.day AND {_has_ended_sql("s.last_day")}
               AND CASE WHEN s.closed_at IS NULL THEN s.received_at > clock_timestamp() - {_INCOMPLETE_WAIT}
                        ELSE s.closed_at > clock_timestamp() - make_interval(secs => :settled) END {FENCE})
       AND NOT EXISTS (SELECT FROM bank_debits WHERE credit_id IS NULL AND {_UNCOMPARED})

@@ -127,8 +127,9 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "transfer_reviews": Safeguard(),
     "shop_payouts": Safeguard(),
     "seller_payouts": Safeguard(),
-    # The relay pauses payouts when money is missing.
+    # Workers pause payouts for a payment that may be wrong, and the relay when money is missing.
     "payout_pauses": Safeguard(routine="before IS NULL AND after ->> 'paused_by' = 'holdfast'"),
+    "shortfall_pauses": Safeguard(routine="before IS NULL AND after ->> 'paused_by' = 'holdfast'"),
     "release_pauses": Safeguard(),
     # The payout worker records operators' cancellation at the connector when the bank pays all the same.
     "ended_instructions": Safeguard(

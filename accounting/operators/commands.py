@@ -14,6 +14,7 @@ from accounting.actions.fields import Argument, Option, amount_option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Role
 from accounting.actions.result import Result
+from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money, required_currency
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.safeguard_log import ACCEPTED, accept_row, find_violations
@@ -29,7 +30,7 @@ _KIND_NAMES: Final[dict[str, str]] = {BoundKind.CLAWBACKS: "clawbacks", BoundKin
 NameArgument = Annotated[fields.Text, Argument("NAME", "The operator's name.")]
 
 
-class AddOperator(Command):
+class AddOperator(EndsStop):
     """
     Register an operator, or change an operator's roles.
 
@@ -49,6 +50,14 @@ class AddOperator(Command):
     name: NameArgument
     login: Annotated[fields.Text, Option(help="The database login, a member of holdfast_operator.")]
     role: Annotated[tuple[Role, ...], Field(min_length=1), Option(help="A role to grant; repeatable.")]
+
+    @property
+    def stop(self) -> Stop:
+        actions = {
+            "operator_added": "changed this operator's roles",
+            "operator_removed": "removed this operator",
+        }
+        return Stop(self.name, actions)
 
     def check(self) -> None:
         if not person(self.name):
@@ -119,7 +128,7 @@ class Switch(StrEnum):
     OFF = "off"
 
 
-class SwitchProduction(Command):
+class SwitchProduction(EndsStop):
     """
     Set whether configuration changes need a second operator's approval. Production requires `on`.
 
@@ -132,6 +141,14 @@ class SwitchProduction(Command):
     button = "switch dual control for settings"
 
     state: Annotated[Switch, Argument("on|off", "Whether configuration changes need two operators.")]
+
+    @property
+    def stop(self) -> Stop:
+        actions = {
+            "production_guarded": "switched dual control on",
+            "production_unguarded": "switched dual control off",
+        }
+        return Stop("all shops", actions)
 
     def required_approval(self, context: Context) -> str | None:  # noqa: ARG002 - the option decides
         return "switching dual control off" if self.state is Switch.OFF else None
@@ -156,7 +173,7 @@ def _read_kind(value: object) -> BoundKind:
     raise ValueError(f"{value!r} is not one of {', '.join(map(kind_name, BoundKind))}")
 
 
-class SetApprovalLimit(Command):
+class SetApprovalLimit(EndsStop):
     """
     Set the amount above which an action needs a second operator. Raising it needs two operators.
 
@@ -181,6 +198,11 @@ class SetApprovalLimit(Command):
         fields.AmountOrZero | None,
         amount_option("Limit per seller per UTC day.", show_default="same as --amount"),
     ] = None
+
+    @property
+    def stop(self) -> Stop:
+        currency, _ = self._wanted()
+        return Stop(f"{self.kind} {currency}", {"bound_changed": "changed this limit"})
 
     def check(self) -> None:
         self._wanted()

@@ -10,13 +10,14 @@ import math
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final
 
 from sqlalchemy import Connection, Engine
+from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.command import BaseCommand, Facts, Rule
 from accounting.actions.context import CommandSession
@@ -174,12 +175,22 @@ class Operator:
         with command_failures(self.settings, policy.uses):
             if type(command).execute_directly is not BaseCommand.execute_directly:
                 with session.transaction() as context:
-                    if (result := command.execute_directly(context)) is not None:
-                        return result
+                    result = command.execute_directly(context)
+                if result is not None:
+                    self._report_stop()
+                    return result
             if is_identified and policy.is_queued:
                 return self._queue(command, as_json=as_json)
             command.prepare(session)
-            return command.run(session, rule=Rule.AS_REQUIRED if policy.what else None)
+            result = command.run(session, rule=Rule.AS_REQUIRED if policy.what else None)
+            if policy.approval is Approval.STOP:
+                self._report_stop()
+            return result
+
+    def _report_stop(self) -> None:
+        """Have `approvals` close the proposals that a stop, which it has not executed itself, outdates."""
+        with suppress(SQLAlchemyError), self._engine.begin() as connection:
+            store.notify_on_commit(connection)
 
     def disclose(self, command: Disclosure) -> dict[str, Any]:
         """Run a disclosure and return its answer, which only this call can decrypt."""

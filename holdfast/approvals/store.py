@@ -111,7 +111,7 @@ def insert_request(
     connection: Connection, command: str, content: Content, *, sealed: bytes | None, why: str, as_json: bool
 ) -> int:
     """Submit a request and return its id."""
-    _notify_on_commit(connection)
+    notify_on_commit(connection)
     return int(
         call(
             connection,
@@ -148,7 +148,8 @@ def stop_listening(session: Connection) -> None:
     session.execute(text(f"UNLISTEN {_channel(session)}"))
 
 
-def _notify_on_commit(connection: Connection) -> None:
+def notify_on_commit(connection: Connection) -> None:
+    """Wake the `approvals` process."""
     connection.execute(text(f"NOTIFY {_channel(connection)}"))
 
 
@@ -173,6 +174,19 @@ def find_next(connection: Connection, passed_over: Sequence[int]) -> Proposal | 
         {"passed_over": list(passed_over)},
     ).one_or_none()
     return None if row is None else Proposal(**row._mapping)  # noqa: SLF001 - see above
+
+
+def find_awaiting_approval(connection: Connection, commands: Sequence[str]) -> list[Proposal]:
+    """Return the unexpired proposals of these commands that nobody has decided."""
+    rows = connection.execute(
+        text(f"""
+            SELECT {_COLUMNS} FROM proposals
+            WHERE state = 'proposed' AND expires_at > clock_timestamp()
+              AND command = ANY(CAST(:commands AS text[]))
+        """),
+        {"commands": list(commands)},
+    )
+    return [Proposal(**row._asdict()) for row in rows]
 
 
 def lock_for_execution(connection: Connection, proposal: Proposal) -> bool:
@@ -351,7 +365,7 @@ def approve(connection: Connection, proposal_id: int, *, why: str, as_json: bool
     Raises:
         CommandFailed: it is this operator's own, has expired, or takes another role.
     """
-    _notify_on_commit(connection)
+    notify_on_commit(connection)
     call(
         connection,
         text("SELECT approve_proposal(:id, :why, :json)"),

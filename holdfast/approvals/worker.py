@@ -20,6 +20,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.errors import Deferred
 from accounting.retention.personal_store import clear_expired_proposals
 from holdfast.approvals import store
+from holdfast.approvals.closing import close_outdated
 from holdfast.approvals.executor import Executor
 from infra.outages import Outage, cause_of
 from infra.runner import Runner, run_process
@@ -37,6 +38,8 @@ _AFTER_ERROR_SECONDS: Final = 0.1
 _TAKE_OVER_SECONDS: Final = 2.0
 # How often the files of expired proposals are deleted. A statement names payers.
 _CLEAR_SECONDS: Final = 3600.0
+# How soon a worker's pause closes the proposals that it outdates. Operators' stops notify this process.
+_CLOSE_SECONDS: Final = 60.0
 
 
 def main() -> int:
@@ -76,6 +79,7 @@ def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None
     # Requests that wait for another process, until the next poll.
     deferred: list[int] = []
     clear_at = 0.0
+    close_at = 0.0
     with engine.connect() as session:
         session = session.execution_options(isolation_level="AUTOCOMMIT")  # noqa: PLW2901 - the same connection
         while not (stopping.is_set() or store.try_lock_executor(session)):
@@ -84,13 +88,19 @@ def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None
             with _listening(session, stopping) as wait:
                 while not stopping.is_set():
                     proposal = store.find_next(session, [*passed_over, *deferred])
+                    # Also before each request, which must not count as a repeat of an outdated proposal.
+                    if proposal is not None or time.monotonic() >= close_at:
+                        close_outdated(session)
+                        close_at = time.monotonic() + _CLOSE_SECONDS
                     if proposal is None:
                         if time.monotonic() >= clear_at:
                             clear_expired_proposals(session)
                             clear_at = time.monotonic() + _CLEAR_SECONDS
-                        wait()
+                        if wait():
+                            close_at = 0.0
                         deferred.clear()
                         continue
+                    close_at = 0.0
                     try:
                         executor.take(proposal)
                     except Deferred:
@@ -107,8 +117,8 @@ def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None
 
 
 @contextmanager
-def _listening(session: Connection, stopping: threading.Event) -> Iterator[Callable[[], None]]:
-    """Yield a function that blocks until a notification arrives, a poll is due or the process stops."""
+def _listening(session: Connection, stopping: threading.Event) -> Iterator[Callable[[], bool]]:
+    """Yield a function that blocks until a notification arrives (True), a poll is due or the process ends."""
     driver = cast("psycopg.Connection", session.connection.driver_connection)
     # The driver reads notifications only during statements; a readable socket shows those in between.
     notified = threading.Event()
@@ -116,12 +126,14 @@ def _listening(session: Connection, stopping: threading.Event) -> Iterator[Calla
     def note(_notification: psycopg.Notify) -> None:
         notified.set()
 
-    def wait() -> None:
+    def wait() -> bool:
         poll_at = time.monotonic() + _POLL_SECONDS
         while not (notified.is_set() or stopping.is_set()) and time.monotonic() < poll_at:
             if socket.select(_STOP_SECONDS):
-                break
+                notified.set()
+        was_notified = notified.is_set()
         notified.clear()
+        return was_notified
 
     store.listen(session)
     driver.add_notify_handler(note)

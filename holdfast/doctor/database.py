@@ -296,13 +296,12 @@ def _payouts(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]
     for stop in stops:
         yield Diagnosis("payouts", True, f"stopped: {stop.cause}", stop.remedy)
     for pause in pauses:
-        option = f" with --shop {pause.shop}" if pause.shop else ""
         yield Diagnosis(
             "payouts",
             True,
             f"paused: {pause.shop or 'all shops'} since {pause.paused_at:%Y-%m-%d %H:%M} UTC by"
             f" {pause.paused_by} ({pause.reason})",
-            f"once its cause is resolved, run `holdfast payouts resume`{option}",
+            f"once its cause is resolved, run `{pause.resume_command}`",
         )
     if not (stops or pauses):
         yield Diagnosis("payouts", True, "not paused")

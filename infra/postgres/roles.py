@@ -138,6 +138,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "withdrawal_reviews": "riu",
     "transfer_reviews": "riu",
     "payout_pauses": "rid",
+    "shortfall_pauses": "rd",
     "release_pauses": "riu",
     "transfers": "riu",
     "ended_instructions": "ri",
@@ -345,7 +346,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_reach": "r",
         "reset_requests": "r",
         # For the scheduler, which sends nothing during a recovery.
-        **dict.fromkeys(("payout_schedules", "payout_pauses", "replays"), "r"),
+        **dict.fromkeys(("payout_schedules", "payout_pauses", "open_data_losses", "replays"), "r"),
         **_BOOKS,
     },
     "relay": {
@@ -401,6 +402,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "withdrawal_terms": "r",
         # The relay pauses payouts when money is missing; only operators resume them.
         "payout_pauses": "ri",
+        "shortfall_pauses": "ri",
         "stopped_payouts": "r",
         "seller_freezes": "r",
         "seller_verifications": "r",

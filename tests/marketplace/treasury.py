@@ -54,11 +54,11 @@ class Treasury:
         """End Holdfast's own pause; the top-up is booked by then."""
         operators = self._world.operators
         for pause in await operators.read("payouts", "status"):
-            if (pause["stop"], pause["paused_by"]) == ("paused", "holdfast"):
+            if pause["is_shortfall"]:
                 stop = operators.rely_on_stop("pause for a shortfall", self._world.company.owner, bool)
                 await days(2)
                 stop.end = time.time()
-                await operators.set_up("payouts", "resume")
+                await operators.set_up("payouts", "resume", "--shortfall")
                 self._pauses.append(pause["reason"])
 
     async def close(self):

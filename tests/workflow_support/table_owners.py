@@ -1,7 +1,7 @@
 """The package that writes each table; a new table needs an entry."""
 
 OWNERS = {
-    "accounting/actions/": "bound_uses bounds operator_actions",
+    "accounting/actions/": "bound_uses bounds operator_actions pause_causes",
     "accounting/audit/": "proven_marks audit_failures",
     "accounting/day_close/": "day_records",
     "accounting/journal/": """
@@ -32,7 +32,7 @@ OWNERS = {
     "workers/payout/identity/destinations/": "destinations",
     "workers/payout/identity/links/": "seller_links",
     "workers/payout/identity/passwords/": "password_attempts password_resets reset_requests sellers",
-    "workers/payout/pauses/": "payout_pauses seller_freezes",
+    "workers/payout/pauses/": "payout_pauses seller_freezes shortfall_pauses",
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
     "workers/payout/schedules/": "payout_schedules",
     "workers/payout/transfers/": "ended_instructions shop_payouts transfers",

@@ -43,7 +43,7 @@ Subjects, lowest first. Apart from its operator commands, each imports only thos
 
 Tables, by the package that writes them:
 
-    pauses/                 payout_pauses seller_freezes
+    pauses/                 payout_pauses seller_freezes shortfall_pauses
     identity/destinations/  destinations
     identity/links/         seller_links
     identity/passwords/     password_attempts password_resets reset_requests sellers

@@ -1,11 +1,12 @@
 """
 End-of-day reconciliation: once a statement has closed, evaluate the day and record the result.
 
-A shortfall pauses payouts, as `holdfast payouts pause` does, until operators resume them.
+A shortfall on the latest day pauses all payouts, until operators run `holdfast payouts resume --shortfall`.
+One that a later day has made good pauses nothing.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from datetime import date
 from functools import partial
@@ -24,8 +25,7 @@ from accounting.day_close.store import (
     as_records,
     find_day_records,
     find_due_days,
-    find_failed_days,
-    find_newest_records,
+    find_later_days,
     subject_of,
     try_begin_day_close,
     write_record,
@@ -42,7 +42,6 @@ log = structlog.get_logger(__name__)
 # Long enough to process a statement's lines: match orders and reconcile payouts.
 _SETTLED_SECONDS: Final = 60.0
 _LOOK_AGAIN_SECONDS: Final = 600.0
-_BY: Final = "holdfast"
 
 
 class Days:
@@ -68,49 +67,57 @@ class Days:
             if look_again:
                 self._waiting.clear()
             due = find_due_days(connection, settled_seconds=self._settled_seconds, look_again=look_again)
-            for currency, day in leave_out_waiting(connection, _with_later_days(connection, due)):
-                self._check(connection, currency, day)
+            days = _with_later_days(connection, due)
+            unchecked = set(days)
+            for currency, day in leave_out_waiting(connection, days):
+                if found := self._check(connection, currency, day):
+                    unchecked.remove((currency, day))
+                    self._keep(found, unchecked)
         if look_again:
             self._looked_again_at = monotonic()
         return False
 
-    def _check(self, connection: Connection, currency: str, day: date) -> None:
-        """Record a day, unless a statement that is still awaited can explain all that it finds missing."""
+    def _check(self, connection: Connection, currency: str, day: date) -> list[DayRecord]:
+        """Return a day's results; none if an awaited statement can explain all that is missing."""
         sum_awaited = partial(
             sum_awaited_payments, connection, currency, day, settled_seconds=self._settled_seconds
         )
         if (currency, day) in self._waiting and self._waiting[currency, day] == sum_awaited():
-            return
+            return []
         self._waiting.pop((currency, day), None)
         found = as_records(connection, *check_day(connection, currency, day))
         alarming = [
             record
             for record in found
-            if record.verdict is DayOutcome.SHORTFALL or must_pause(self._pause_on, record, ())
+            if record.verdict is DayOutcome.SHORTFALL or _is_alarming(self._pause_on, record)
         ]
         awaited_minor = sum_awaited() if alarming else Counter()
         if alarming and all(_is_explained(record, awaited_minor) for record in alarming):
             self._waiting[currency, day] = awaited_minor
-            return
-        self._keep(found)
+            return []
+        return found
 
-    def _keep(self, found: Sequence[DayRecord]) -> None:
-        """Store new or changed end-of-day results, and pause payouts if the policy requires it."""
+    def _keep(self, found: Sequence[DayRecord], unchecked: Collection[tuple[str, date]]) -> None:
+        """
+        Store new or changed end-of-day results, and pause payouts if the policy requires it.
+
+        Only a subject's latest day can pause. The records of days that are `unchecked`, because they wait
+        for something, do not count as later ones: they predate the statement that has just arrived.
+        """
         with self._engine.begin() as connection:
-            newest = {
-                (stored.kind, stored.subject, stored.currency): stored.day
-                for stored in find_newest_records(connection)
-            }
             written = []
             for result in found:
-                before = [
+                stored = [
                     kept
-                    for kept in find_day_records(connection, result.kind, result.day, result.day)
+                    for kept in find_day_records(connection, result.kind, result.day)
                     if (kept.subject, kept.currency) == (result.subject, result.currency)
                 ]
+                before = [kept for kept in stored if kept.day == result.day]
                 if before and not result.differs_from(before[0]):
                     continue
-                is_last = result.day >= newest.get((result.kind, result.subject, result.currency), result.day)
+                is_last = all(
+                    (kept.currency, kept.day) in unchecked for kept in stored if kept.day > result.day
+                )
                 record = replace(
                     result,
                     number=before[0].number + 1 if before else 1,
@@ -126,17 +133,18 @@ class Days:
 
 def _with_later_days(connection: Connection, due: Sequence[DueDay]) -> list[tuple[str, date]]:
     """
-    Return the days to check: those that are due, after the later ones that their statements may correct.
+    Return the days that are due, and the later ones that their statements may correct, the latest first.
 
-    A day stays due until it is recorded, so in this order a crash skips no correction.
+    A day stays due until it is recorded, so in this order a crash skips no correction. And when a day's
+    shortfall is found, the later days already say whether it was made good.
     """
     later = {
         (found.currency, day)
         for found in due
         if found.has_new_statement
-        for day in find_failed_days(connection, found.currency, after=found.day)
+        for day in find_later_days(connection, found.currency, after=found.day)
     }
-    return [*dict.fromkeys([*sorted(later), *((found.currency, found.day) for found in due)])]
+    return sorted(later | {(found.currency, found.day) for found in due}, reverse=True)
 
 
 def _is_explained(record: DayRecord, awaited_minor: Counter[OperatingAccount]) -> bool:
@@ -154,10 +162,20 @@ def must_pause(pause_on: PausePayoutsOn, found: DayRecord, before: Sequence[DayR
     """
     Return whether a day's finding pauses payouts.
 
-    A day pauses payouts only once: operators who resumed them have seen the finding.
+    `before` has the day's earlier records, the newest first. Operators who resumed payouts with 0.50 missing
+    have seen that, so the day pauses them again only if more is missing than in its last record.
     """
-    if any(record.paused_payouts for record in before):
+    if not _is_alarming(pause_on, found):
         return False
+    if not any(record.paused_payouts for record in before):
+        return True
+    last = before[0]
+    has_same_sign = (found.difference_minor < 0) == (last.difference_minor < 0)
+    has_grown = abs(found.difference_minor) > abs(last.difference_minor)
+    return has_grown or not has_same_sign or not _is_alarming(pause_on, last)
+
+
+def _is_alarming(pause_on: PausePayoutsOn, found: DayRecord) -> bool:
     match pause_on:
         case PausePayoutsOn.NEVER:
             return False
@@ -176,7 +194,7 @@ def _pause(connection: Connection, records: Sequence[DayRecord]) -> None:
         f" {record.day}"
         for record in records
     )
-    pause_all(connection, by=_BY, why=f"money is missing: {reasons}")
+    pause_all(connection, why=f"money is missing: {reasons}", is_shortfall=True)
 
 
 def _log_record(record: DayRecord) -> None:

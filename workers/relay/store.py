@@ -396,7 +396,8 @@ def count_stale_disputes(connection: Connection, *, older_than_seconds: float) -
 
 
 def count_payout_pauses(connection: Connection) -> int:
-    return int(connection.execute(text("SELECT count(*) FROM payout_pauses")).scalar_one())
+    query = text("SELECT (SELECT count(*) FROM payout_pauses) + (SELECT count(*) FROM shortfall_pauses)")
+    return int(connection.execute(query).scalar_one())
 
 
 def has_leftovers(connection: Connection, *, grace_seconds: float) -> bool:

@@ -8,6 +8,7 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
+from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import unknown
 from ledger.ids import ShopId, new_id
@@ -53,14 +54,28 @@ class SuspendShop(Command):
         )
 
 
-class ResumeShop(Command):
+class _EndsSuspension(EndsStop):
+    """Resuming a shop ends its suspension, and so does closing it."""
+
+    shop: fields.ShopArgument
+
+    @property
+    def stop(self) -> Stop:
+        actions = {
+            "shop_suspended": "suspended the shop",
+            "shop_resumed": "resumed the shop",
+            "shop_closed": "closed the shop",
+        }
+        return Stop(self.shop, actions)
+
+
+class ResumeShop(_EndsSuspension):
     """Lift a shop's suspension, so that its events are accepted again. Its releases stay paused."""
 
     policy = Policy("shop resume", Approval.ONE, area=Area.SETTINGS)
     example = "acme --why 'ticket 4711'"
     form = Form("Resume a shop", "Its releases stay paused until they are resumed too.")
 
-    shop: fields.ShopArgument
     why: fields.RequiredWhyOption
 
     def execute(self, context: Context) -> Result:
@@ -76,7 +91,7 @@ class ResumeShop(Command):
         )
 
 
-class CloseShop(Command):
+class CloseShop(_EndsSuspension):
     """
     Close a shop to new orders; withdrawals, disputes and refunds continue. Needs two operators.
 
@@ -87,8 +102,6 @@ class CloseShop(Command):
     example = "acme --why 'ticket 4711'"
     button = "close the shop"
     form = Form("Close a shop")
-
-    shop: fields.ShopArgument
 
     def execute(self, context: Context) -> Result:
         work = context.work

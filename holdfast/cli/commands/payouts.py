@@ -67,7 +67,7 @@ def list_unsent(
 
 @app.command("status")
 def status(*, json: JsonOption = False) -> None:
-    """Show whether a pause or a data loss stops payouts: for which shops, since when, by whom and why."""
+    """Show what stops payouts: for which shops, since when, by whom and why, and how to end it."""
     with Environment(Resource.DATABASE).reading() as connection:
         pauses = [(pause, GateReason.PAUSED) for pause in find_pauses(connection)]
         for stop in find_data_loss_stops(connection):
@@ -85,3 +85,7 @@ def status(*, json: JsonOption = False) -> None:
                 for pause, _ in pauses
             ],
         )
+        for pause, cause in pauses:
+            if cause is GateReason.PAUSED:
+                whose = "for the shortfall" if pause.is_shortfall else f"of {pause.shop or EVERY_SHOP}"
+                print_line(f"to end the pause {whose}: {pause.resume_command} --why TEXT")

@@ -150,6 +150,23 @@ proposals = Table(
     ),
 )
 
+# Who paused payouts or releases and why, also while they were already paused.
+#
+# A trigger on each table of pauses writes it. A row closes the earlier proposals to resume.
+pause_causes = Table(
+    "pause_causes",
+    metadata,
+    Column("cause_id", BigInteger, Identity(always=True), primary_key=True),
+    # `payouts`, `shortfall` or `releases`.
+    Column("kind", Text, nullable=False),
+    Column("shop_id", Text, nullable=False),
+    moment("paused_at", default_now=True),
+    Column("paused_by", Text, nullable=False),
+    Column("reason", Text, nullable=False),
+    # A pause of this kind and shop was already in force.
+    Column("is_repeat", Boolean, nullable=False),
+)
+
 # Thresholds up to which one operator may act alone, per action and per seller and day; `*` means every other
 # currency.
 bounds = Table(

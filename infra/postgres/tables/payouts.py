@@ -226,6 +226,18 @@ payout_pauses = Table(
     Column("reason", Text, nullable=False),
 )
 
+# The pause of all payouts for money that a closed day found missing; it has at most the row '*'.
+#
+# It is not in `payout_pauses`, so that ending a pause for a maintenance leaves it in force.
+shortfall_pauses = Table(
+    "shortfall_pauses",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    moment("paused_at", default_now=True),
+    Column("paused_by", Text, nullable=False),
+    Column("reason", Text, nullable=False),
+)
+
 # The bank transfer of each payout, with its end-to-end id and the bank's status.
 transfers = Table(
     "transfers",

@@ -6,6 +6,7 @@ from typing import Final, TypedDict, cast
 
 from sqlalchemy import Connection, exists, select, text, update
 
+from accounting.actions.stops import PauseKind, with_later_causes_sql
 from accounting.actions.store import call
 from infra.postgres.deployment import find_day_length
 from infra.postgres.tables import release_pauses
@@ -170,7 +171,8 @@ def find_interruptions(connection: Connection) -> list[ListedInterruption]:
     rows = connection.execute(
         text(f"""
             SELECT i.cause, nullif(i.shop_id, '{ALL_SHOPS}') AS shop, i.started_at, i.ended_at,
-                   nullif(i.waits_until, 'infinity') AS waits_until, p.paused_by, p.reason
+                   nullif(i.waits_until, 'infinity') AS waits_until, p.paused_by,
+                   {with_later_causes_sql(PauseKind.RELEASES, "p")} AS reason
             FROM interruptions AS i
             LEFT JOIN release_pauses AS p
                 ON (i.cause, i.shop_id, i.started_at) = ('pause', p.shop_id, p.paused_at)

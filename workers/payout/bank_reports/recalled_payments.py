@@ -58,9 +58,7 @@ def compare_payees(engine: Engine, tools: TransferTools) -> None:
         recalled = [payment for payment in poll(engine, find_recalled_payments) if payment.is_open]
     if differing := [payment.end_to_end_id for payment in recalled if payment.differs]:
         with engine.begin() as connection:
-            pause_all(
-                connection, by="holdfast", why="a lost payment went to another account; see `recover report`"
-            )
+            pause_all(connection, why="a lost payment went to another account; see `recover report`")
         for life in LIFE_CYCLES:
             _doubt(engine, life, differing)
 

@@ -1,16 +1,18 @@
 """Operator actions: pause and resume the submission of payouts and refunds to the bank."""
 
-from typing import Final
+from typing import Annotated, Final
 
 from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
+from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
-from accounting.errors import CommandFailed
+from accounting.actions.stops import ALL_SHOPS, EndsStop, PauseKind, Stop
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import ShopId
@@ -22,6 +24,8 @@ from workers.payout.refunds import store as refund_store
 from workers.payout.transfers import store as transfer_store
 
 EVERY_SHOP: Final = "all shops"
+# The subject in the action log of the pause for a shortfall.
+_SHORTFALL: Final = "all shops (shortfall)"
 
 
 class PausePayouts(Command):
@@ -53,19 +57,19 @@ class PausePayouts(Command):
         result = Result(
             {"shop": self.shop, "was_paused": not is_new},
             f"payouts of {self.shop or EVERY_SHOP} are paused"
-            + ("" if is_new else " already; nothing is changed"),
+            + ("" if is_new else " already; your reason is added"),
         )
         return with_stop_report(
             context.connection, result, find_open_transfers(context.connection, self.shop)
         )
 
 
-class ResumePayouts(Command):
+class ResumePayouts(EndsStop):
     """
     Resume submitting payouts and refunds to the bank, starting with those that waited.
 
-    Without --shop, this lifts the global pause; shops that were paused individually stay paused. A stop after
-    a data loss ends only with `recover resume`.
+    Without --shop, this lifts the global pause; shops that were paused individually stay paused. The pause
+    for a shortfall ends only with --shortfall, and a stop after a data loss only with `recover resume`.
     """
 
     policy = Policy("payouts resume", Approval.TWO_IN_PRODUCTION)
@@ -75,32 +79,52 @@ class ResumePayouts(Command):
     may_change = frozenset(
         {"ready_transfers", "unknown_transfers", "ready_refunds", "unknown_refunds", "leaving"}
     )
-    form = Form("Resume payouts", name="resume")
+    form = Form("Resume payouts", name="resume", labels={"shortfall": "End the pause for a shortfall"})
 
     shop: fields.OptionalShopOption = None
+    shortfall: Annotated[
+        bool, Option(help="End the pause for missing money instead of any other. Pay that money in first.")
+    ] = False
     why: fields.RequiredReasonOption
+
+    @property
+    def stop(self) -> Stop:
+        pauses = {
+            (PauseKind.PAYOUTS, self.shop or ALL_SHOPS),
+            (PauseKind.PAYOUTS, ALL_SHOPS),
+            (PauseKind.SHORTFALL, ALL_SHOPS),
+        }
+        subject = _SHORTFALL if self.shortfall else self.shop or EVERY_SHOP
+        return Stop(subject, {"payouts_resumed": "resumed payouts"}, pauses)
+
+    def check(self) -> None:
+        if self.shortfall and self.shop is not None:
+            raise BadUsage("a shortfall pauses all shops: give --shortfall without --shop")
 
     def execute(self, context: Context) -> Result:
         work = context.work
         whose = self.shop or EVERY_SHOP
         if self.shop is not None:
             context.require_shop(self.shop)
-        if self.shop is None and store.has_payment_to_another_account(work.connection):
+        if self.shop is None and not self.shortfall and store.has_payment_to_another_account(work.connection):
             raise CommandFailed(
                 "payouts cannot resume: a lost payment went to another account than the transfer with its id;"
                 " see `holdfast recover report`"
             )
-        was_paused = store.delete_pause(work.connection, self.shop)
+        was_paused = store.delete_pause(work.connection, self.shop, is_shortfall=self.shortfall)
         remaining = describe_remaining_stops(work.connection)
+        for_what = " for a shortfall" if self.shortfall else ""
         if not was_paused:
             return Result(
                 {"shop": self.shop, "was_paused": False, "submitted": 0},
-                [f"payouts of {whose} were not paused; nothing is changed", *remaining],
+                [f"payouts of {whose} were not paused{for_what}; nothing is changed", *remaining],
             )
         counts = submit_waiting(work, self.shop)
         leaving = describe_leaving(find_open_transfers(work.connection, self.shop))
         context.record(
-            "payouts_resumed", whose, counts | ({"leaving": "; ".join(leaving)} if leaving else {})
+            "payouts_resumed",
+            self.stop.subject,
+            counts | ({"leaving": "; ".join(leaving)} if leaving else {}),
         )
         submitted = sum(counts.values())
         return Result(
@@ -117,7 +141,7 @@ def describe_remaining_stops(connection: Connection) -> list[str]:
     """Return a line for each stop that still holds all payouts, for a command that has lifted another."""
     stops = [str(stop) for stop in store.find_data_loss_stops(connection)]
     stops += [
-        f"{pause.paused_by} paused them: run `holdfast payouts resume`"
+        f"{pause.paused_by} paused them ({pause.reason}): run `{pause.resume_command}`"
         for pause in store.find_pauses(connection)
         if pause.shop is None
     ]

@@ -13,28 +13,26 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from sqlalchemy import Connection, delete, func, select, text
+from sqlalchemy import Connection, delete, text
 from sqlalchemy.dialects.postgresql import insert
 
+from accounting.actions.result import command_line
+from accounting.actions.stops import ALL_SHOPS, PauseKind, with_later_causes_sql
 from accounting.actions.store import call
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
-from infra.postgres.tables import payout_pauses
+from infra.postgres.deployment import Gate
+from infra.postgres.tables import payout_pauses, shortfall_pauses
 from ledger.ids import ShopId
 from ledger.states import Freeze
 from workers.business_keys import SellerKey
 from workers.payout.pauses.decisions import DataLossStop
 
-# Stands for every shop in `payout_pauses`; no shop can be called that.
-ALL_SHOPS: Final = "*"
+_WORKER: Final = "holdfast"
 
 
 def may_have_lost_data(connection: Connection) -> bool:
     """Return whether payouts are stopped by a known or possible data loss, as opposed to a pause."""
-    return bool(
-        connection.execute(
-            text("SELECT (SELECT count(*) FROM stopped_payouts) > (SELECT count(*) FROM payout_pauses)")
-        ).scalar_one()
-    )
+    return bool(connection.scalar(text("SELECT EXISTS (SELECT FROM open_data_losses)")))
 
 
 def find_frozen(connection: Connection, sellers: Iterable[SellerKey]) -> dict[SellerKey, Freeze]:
@@ -81,12 +79,14 @@ def lock_pauses(connection: Connection) -> None:
     )
 
 
-def pause_all(connection: Connection, *, by: str, why: str) -> None:
+def pause_all(connection: Connection, *, why: str, is_shortfall: bool = False) -> None:
     """Pause all payouts on a worker's initiative; after the commit, no worker starts a new submission."""
     lock_pauses(connection)
+    # Workers of the previous release would take a shortfall's own pause for a data loss.
+    has_own_pause = is_shortfall and Gate.RELEASE_0_14.is_open(connection)
     connection.execute(
-        insert(payout_pauses)
-        .values(shop_id=ALL_SHOPS, paused_by=by, reason=why)
+        insert(shortfall_pauses if has_own_pause else payout_pauses)
+        .values(shop_id=ALL_SHOPS, paused_by=_WORKER, reason=why)
         .on_conflict_do_nothing(index_elements=["shop_id"])
     )
 
@@ -99,13 +99,29 @@ class PayoutPause:
     paused_at: datetime
     paused_by: str
     reason: str
+    is_shortfall: bool = False
+
+    @property
+    def resume_command(self) -> str:
+        """The command that ends it, without its `--why`."""
+        if self.is_shortfall:
+            return "holdfast payouts resume --shortfall"
+        return command_line("payouts resume", **({"shop": self.shop} if self.shop else {}))
 
 
 def find_pauses(connection: Connection) -> list[PayoutPause]:
-    """Return the payout pauses, ordered by shop."""
-    p = payout_pauses.c
-    query = select(func.nullif(p.shop_id, ALL_SHOPS).label("shop"), p.paused_at, p.paused_by, p.reason)
-    return [PayoutPause(**row._asdict()) for row in connection.execute(query.order_by(p.shop_id))]
+    """Return the payout pauses: a shortfall's first, then ordered by shop."""
+    query = text(f"""
+        SELECT nullif(shop_id, '{ALL_SHOPS}') AS shop, paused_at, paused_by, reason, is_shortfall FROM (
+            SELECT shop_id, paused_at, paused_by, {with_later_causes_sql(PauseKind.PAYOUTS, "p")} AS reason,
+                   false AS is_shortfall
+            FROM payout_pauses AS p
+            UNION ALL
+            SELECT shop_id, paused_at, paused_by, {with_later_causes_sql(PauseKind.SHORTFALL, "p")}, true
+            FROM shortfall_pauses AS p
+        ) AS pauses ORDER BY is_shortfall DESC, shop_id
+    """)
+    return [PayoutPause(**row._asdict()) for row in connection.execute(query)]
 
 
 def find_data_loss_stops(connection: Connection) -> list[DataLossStop]:
@@ -127,9 +143,10 @@ def has_payment_to_another_account(connection: Connection) -> bool:
     return bool(connection.scalar(query))
 
 
-def delete_pause(connection: Connection, shop_id: ShopId | None) -> bool:
+def delete_pause(connection: Connection, shop_id: ShopId | None, *, is_shortfall: bool) -> bool:
     """Lift a pause; False if there was none."""
-    return connection.execute(delete(payout_pauses).filter_by(shop_id=shop_id or ALL_SHOPS)).rowcount == 1
+    pauses = shortfall_pauses if is_shortfall else payout_pauses
+    return connection.execute(delete(pauses).filter_by(shop_id=shop_id or ALL_SHOPS)).rowcount == 1
 
 
 def may_be_paid_sql(shop: str) -> str:

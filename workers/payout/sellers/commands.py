@@ -12,6 +12,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
@@ -77,23 +78,23 @@ class FreezeSeller(Command):
         freeze = freeze_seller(
             context.work, self.shop, self.seller, reason=self.reason, is_silent=self.silent
         )
-        if freeze is not None:
-            details = {"freeze_id": freeze.freeze_id, "reason": self.reason, "silent": self.silent}
-            context.record("seller_frozen", f"{self.shop}/{self.seller}", details)
+        outcome = {"repeated": True} if freeze is None else {"freeze_id": freeze.freeze_id}
+        details = {**outcome, "reason": self.reason, "silent": self.silent}
+        context.record("seller_frozen", f"{self.shop}/{self.seller}", details)
         return self._result(context, is_new=freeze is not None)
 
     def _result(self, context: Context, *, is_new: bool) -> Result:
         result = Result(
             {"shop": self.shop, "seller": self.seller, "changed": is_new},
             f"seller {self.seller} of {self.shop} is frozen"
-            + ("" if is_new else " already; nothing is changed"),
+            + ("" if is_new else " already; your reason is logged"),
         )
         return with_stop_report(
             context.connection, result, find_open_transfers(context.connection, self.shop, self.seller)
         )
 
 
-class UnfreezeSeller(Command):
+class UnfreezeSeller(EndsStop):
     """Unfreeze a seller, so that their waiting payouts continue. Needs two operators."""
 
     policy = Policy("seller unfreeze", Approval.TWO, "unfreezing a seller")
@@ -104,6 +105,11 @@ class UnfreezeSeller(Command):
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
+
+    @property
+    def stop(self) -> Stop:
+        actions = {"seller_frozen": "froze the seller", "seller_unfrozen": "unfroze the seller"}
+        return Stop(f"{self.shop}/{self.seller}", actions)
 
     def facts(self, connection: Connection) -> Facts:
         unsent = filter(is_unsent, find_open_transfers(connection, self.shop, self.seller))

@@ -8,12 +8,12 @@ from typing import Annotated, Final, Literal
 from pydantic import AfterValidator, WrapValidator
 
 from accounting.actions import fields
-from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
+from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import Amount, common_currency, money
 from accounting.errors import BadUsage
 from accounting.journal.postings import SellerCurrency
@@ -62,7 +62,7 @@ class _LimitChange:
     new: Limits | None
 
 
-class _ChangeLimits(Command):
+class _ChangeLimits(EndsStop):
     """Shows the limits of one scope, after changing those of one currency. Lowering needs no approval."""
 
     shop: fields.ShopArgument
@@ -79,6 +79,11 @@ class _ChangeLimits(Command):
     @property
     def key(self) -> store.LimitKey:
         raise NotImplementedError
+
+    @property
+    def stop(self) -> Stop:
+        actions = {"withdrawal_limits_changed": "changed these limits"}
+        return Stop(_describe_scope(self.key), actions, currency=self._currency)
 
     @property
     def _currency(self) -> str | None:

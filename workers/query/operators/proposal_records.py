@@ -432,7 +432,10 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
 def _pauses(about: _Proposal) -> Iterator[Record]:
     pauses: Sequence[PayoutPause | Row[Any]]
     if about.command == "payouts resume":
-        pauses = [pause for pause in find_pauses(about.connection) if (pause.shop or "") == about.shop]
+        ended = (about.shop or None, about.options.get("shortfall", False))
+        pauses = [
+            pause for pause in find_pauses(about.connection) if (pause.shop, pause.is_shortfall) == ended
+        ]
     elif about.command == "releases resume":
         pauses = about.rows(tables.release_pauses, shop_id=about.shop or ALL_SHOPS, resumed_at=None)
     else:

@@ -244,7 +244,12 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "recorded_at",
         "record_id",
     ),
-    TaskKind.PAUSED: _cases("payout_pauses", "paused_at", "shop_id"),
+    TaskKind.PAUSED: _cases(
+        """(SELECT paused_at, shop_id FROM payout_pauses
+            UNION ALL SELECT paused_at, '* shortfall' FROM shortfall_pauses) AS pauses""",
+        "paused_at",
+        "shop_id",
+    ),
     TaskKind.PAUSED_RELEASES: _cases("release_pauses WHERE resumed_at IS NULL", "paused_at", "shop_id"),
     TaskKind.UNPROCESSED: _cases(
         f"""proposals WHERE state IN ('given', 'approved') AND {_IS_LIVE}

@@ -14,12 +14,14 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
+from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
 from infra.keys.senders import SenderKind, TooManyKeys, add_sender_key, list_sender_keys
 from infra.postgres.advisory_locks import lock_names
 from workers.escrow.interruptions.reminders import remind_of_pause
 from workers.escrow.interruptions.store import pause_releases
+from workers.shops.keys.stops import stop_of_keys
 from workers.shops.keys.store import end_sender_key
 from workers.shops.store import ensure_bank
 
@@ -71,7 +73,7 @@ _NotBeforeOption = Annotated[fields.Instant | None, _time_option("Valid from thi
 _NotAfterOption = Annotated[fields.Instant | None, _time_option("Valid until this time")]
 
 
-class _AddKey(_KeyCommand):
+class _AddKey(_KeyCommand, EndsStop):
     ed25519: _PublicKeyOption = None
     hmac_file: Annotated[
         fields.File | None,
@@ -175,11 +177,15 @@ class AddShopKey(_AddKey, _OfShop):
         Option(help="Let the key sign order events, seller events or KYC verdicts; repeatable."),
     ]
 
+    @property
+    def stop(self) -> Stop:
+        return stop_of_keys("shop", self.shop)
+
     def execute(self, context: Context) -> Result:
         return _register(context, self, sorted({scope.value for scope in self.scope}))
 
 
-class AddShopApiKey(_OfShop):
+class AddShopApiKey(_OfShop, EndsStop):
     """
     Register a key for the HTTP API. Outside production, generate it and print it once.
 
@@ -200,6 +206,10 @@ class AddShopApiKey(_OfShop):
     ed25519: _PublicKeyOption = None
     not_before: _NotBeforeOption = None
     not_after: _NotAfterOption = None
+
+    @property
+    def stop(self) -> Stop:
+        return stop_of_keys("shop", self.shop)
 
     def check(self) -> None:
         if self.ed25519 is not None:
@@ -227,6 +237,10 @@ class AddBankKey(_AddKey, _OfBank):
     policy = Policy("bank key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
     example = "house --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
     button = "add the bank's key"
+
+    @property
+    def stop(self) -> Stop:
+        return stop_of_keys("bank", self.bank)
 
     def execute(self, context: Context) -> Result:
         if ensure_bank(context.connection, self.bank):

@@ -13,6 +13,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
 from infra.keys.senders import TooManyKeys, add_sender_key, list_sender_keys
@@ -45,7 +46,7 @@ def _find_page_keys(context: Context, shop: ShopId) -> list[UUID]:
     return [key["key_id"] for key in keys if AGENT_SCOPE in key["scopes"] and key["revoked_at"] is None]
 
 
-class EnablePage(Command):
+class EnablePage(EndsStop):
     """
     Let the seller page act for a shop's sellers, or change the name that it shows.
 
@@ -71,6 +72,14 @@ class EnablePage(Command):
         str | None,
         Option(metavar="BASE64", help="The page's public key. Default: HOLDFAST_SELLERS_PUBLIC_KEY."),
     ] = None
+
+    @property
+    def stop(self) -> Stop:
+        actions = {
+            "shop_page_enabled": "enabled the page",
+            "shop_key_revoked": "disabled the page or revoked another key of the shop",
+        }
+        return Stop(self.shop, actions)
 
     def check(self) -> None:
         if self.ed25519 is not None:

@@ -7,12 +7,12 @@ from typing import Annotated, Any, Final
 from pydantic import Field
 
 from accounting.actions import fields
-from accounting.actions.command import Command
 from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import common_currency, money
 from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.platform_balance import find_cost_limits
@@ -37,6 +37,7 @@ from workers.shops.collection.store import lock_ownership
 from workers.shops.store import is_shop
 from workers.shops.terms import store
 from workers.shops.terms.passkeys import set_passkey_term
+from workers.shops.terms.stops import stop_of_terms
 from workers.shops.terms.store import Terms
 from workers.shops.terms.verification import Requirement, set_requirement
 
@@ -62,7 +63,7 @@ _LOWERING_OPTIONS: Final = frozenset(
 )
 
 
-class SetTerms(Command):
+class SetTerms(EndsStop):
     """The options of a shop's terms, and how `shop create` and `shop update` store them."""
 
     shop: fields.ShopArgument
@@ -197,6 +198,10 @@ class SetTerms(Command):
         Field(ge=0, le=MAX_RULE_DAYS),
         Option(help="Days after which an unpaid transfer order is cancelled; 0 is never.", show_default="0"),
     ] = None
+
+    @property
+    def stop(self) -> Stop:
+        return stop_of_terms(self.shop, self.encode().keys(), self._currency)
 
     @property
     def _limits(self) -> dict[str, int]:

@@ -17,6 +17,7 @@ BEGIN
     PERFORM FROM operators WHERE login = asked.proposed_login AND removed_at IS NULL FOR SHARE;
     problem := CASE
         WHEN asked.proposal_id IS NULL THEN format('there is no proposal %s', id)
+        WHEN asked.state = 'refused' THEN format('proposal %s is refused: %s', id, asked.complained)
         WHEN asked.state <> 'proposed' THEN format('proposal %s is %s', id, asked.state)
         WHEN asked.expires_at <= clock_timestamp() THEN format('proposal %s has expired', id)
         WHEN NOT FOUND THEN format('proposal %s is of %s, who is no operator any more', id,

@@ -1,4 +1,5 @@
--- Freeze a seller's payouts and, unless `silent`, emit `seller.frozen`. False if the same freeze is active.
+-- Freeze a seller's payouts and, unless `silent`, emit `seller.frozen`. False if the same freeze is active;
+-- that is logged too, because it closes the proposals to unfreeze.
 -- The event's id is derived from `new_id` as in `ledger.ids.derive_id`, so that a caller cannot occupy the id
 -- of another event.
 CREATE OR REPLACE FUNCTION freeze_seller(
@@ -32,6 +33,8 @@ BEGIN
     VALUES (new_id, of_shop, of_seller, for_reason, silent, moment)
     ON CONFLICT (shop_id, seller_id) WHERE ended_at IS NULL DO NOTHING;
     IF NOT FOUND THEN
+        PERFORM record_stop(me, 'seller_frozen', of_shop || '/' || of_seller, because,
+                            jsonb_build_object('reason', for_reason, 'silent', silent, 'repeated', true));
         RETURN false;
     END IF;
     IF NOT silent THEN

@@ -3,6 +3,8 @@
 CREATE OR REPLACE VIEW stopped_payouts AS
 SELECT shop_id FROM payout_pauses
 UNION ALL
+SELECT '*'::text FROM shortfall_pauses
+UNION ALL
 SELECT '*'::text WHERE EXISTS (SELECT FROM forgotten WHERE state <> 'ended')
 UNION ALL
 SELECT '*'::text

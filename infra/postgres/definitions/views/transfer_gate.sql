@@ -9,7 +9,7 @@
 {%- endmacro %}
 
 {% macro is_paused(shops) -%}
-EXISTS (SELECT FROM payout_pauses WHERE shop_id IN ('*', {{ shops }}))
+(EXISTS (SELECT FROM payout_pauses WHERE shop_id IN ('*', {{ shops }})) OR EXISTS (SELECT FROM shortfall_pauses))
 {%- endmacro %}
 
 -- Joins `place`, with `data_loss` and the transfer's `stage`:

@@ -6,7 +6,8 @@ SELECT c.end_to_end_id,
        CASE WHEN g.verdict IS NOT NULL THEN g.verdict
             WHEN EXISTS (SELECT FROM open_data_losses) THEN 'wait'
             WHEN e.verdict = 'not_made' THEN 'cancel'
-            WHEN EXISTS (SELECT FROM payout_pauses WHERE shop_id IN ('*', '*')) THEN 'wait'
+            WHEN EXISTS (SELECT FROM payout_pauses WHERE shop_id = '*') THEN 'wait'
+            WHEN EXISTS (SELECT FROM shortfall_pauses) THEN 'wait'
             ELSE 'send' END AS verdict,
        CASE WHEN g.verdict = 'cancel' THEN g.reason
             WHEN e.verdict = 'not_made' THEN e.verdict END AS reason

@@ -22,6 +22,7 @@ SMALL = {
     "operators",
     "providers",
     "payout_pauses",
+    "shortfall_pauses",
     "replays",
     "forgotten",
     "outages",

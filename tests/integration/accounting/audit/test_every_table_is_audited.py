@@ -50,6 +50,7 @@ _SAFEGUARD_ROWS = {
     "shop_payouts": ("true", "destination_id = 'mine'", f"payout_id = {_A_UUID}, reference = 'mine'"),
     "seller_payouts": ("true", "not_before = not_before - interval '1 day'", f"payout_id = {_A_UUID}"),
     "payout_pauses": ("paused_by = 'ada'", "shop_id = 'other'", "shop_id = 'other'"),
+    "shortfall_pauses": ("true", "reason = 'other'", "shop_id = 'other'"),
     "release_pauses": ("true", "waits_until = resumed_at", "shop_id = 'other'"),
     "ended_instructions": ("true", "verdict = 'not_made'", "end_to_end_id = 'mine'"),
     "forgotten": ("true", "ended_by = 'eve'", f"forgotten_id = {_A_UUID}"),

@@ -136,7 +136,7 @@ def test_day_is_not_recorded_until_all_its_entries_are_processed(cli: Holdfast, 
     assert len(recorded(cli, "reconcile", "--account", account)) == 1
 
 
-def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
+def test_missing_money_pauses_payouts_each_day_until_operators_resume(
     cli: Holdfast, harness: Harness
 ) -> None:
     account = an_account(cli, harness, "DKK")
@@ -152,18 +152,18 @@ def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
     [paused] = pauses(cli)
     assert (paused["shop"], paused["paused_by"]) == (None, "holdfast")
     assert "-0.40 DKK" in paused["reason"]
-    assert cli("payouts", "resume", *WHY).exit_code == 0
-    # A further shortfall on the same day: operators have already reviewed that day.
-    left = a_day_passes(harness, account, today(), left, -1, currency="DKK")
+    assert cli("payouts", "resume", "--shortfall", *WHY).exit_code == 0
+    # The same shortfall after a further statement: operators have already reviewed that day.
+    left = a_day_passes(harness, account, today(), left, 1, currency="DKK")
     record_closed_days(harness)
     newest, *_ = recorded(cli, "safeguarding", "--day", str(today()))
-    assert newest["difference"] == -41
+    assert newest["difference"] == -40
     assert newest["paused_payouts"] is False
     assert pauses(cli) == []
     a_day_passes(harness, account, today() + timedelta(days=1), left, currency="DKK")
     record_closed_days(harness)
     assert len(pauses(cli)) == 1
-    assert cli("payouts", "resume", *WHY).exit_code == 0
+    assert cli("payouts", "resume", "--shortfall", *WHY).exit_code == 0
 
 
 def test_money_on_an_unregistered_account_is_not_a_shortfall(cli: Holdfast, harness: Harness) -> None:
@@ -326,8 +326,22 @@ def a_record(
 )
 def test_pause_policy_decides_which_daily_results_pause_payouts(found: DayRecord, pausing: set[str]) -> None:
     assert {policy.value for policy in PausePayoutsOn if must_pause(policy, found, [])} == pausing
-    seen = a_record(found.kind, found.verdict, -9, paused=True)
+    seen = a_record(found.kind, found.verdict, 9 * found.difference_minor, paused=True)
     assert not any(must_pause(policy, found, [seen]) for policy in PausePayoutsOn)
+
+
+@pytest.mark.parametrize(
+    ("earlier", "pauses_again"),
+    [([-50], True), ([-100], False), ([-170], False), ([-50, -170], True), ([0, -170], True)],
+    ids=["grown", "the same", "shrunk", "grown after it shrank", "missing again"],
+)
+def test_day_pauses_again_if_more_is_missing_than_in_its_last_record(earlier, pauses_again):
+    def a_result(difference_minor):
+        verdict = DayOutcome.SHORTFALL if difference_minor else DayOutcome.OK
+        return a_record(DayRecordKind.SAFEGUARDING, verdict, difference_minor, paused=True)
+
+    before = [a_result(difference_minor) for difference_minor in earlier]
+    assert must_pause(PausePayoutsOn.SHORTFALL, a_result(-100), before) is pauses_again
 
 
 def test_relay_role_suffices_to_record_a_day_and_pause_payouts(
@@ -345,13 +359,14 @@ def test_relay_role_suffices_to_record_a_day_and_pause_payouts(
     engine.dispose()
     assert [record["verdict"] for record in recorded(cli, "reconcile", "--account", account)] == ["ok"]
     assert len(pauses(cli)) == 1
-    assert cli("payouts", "resume", *WHY).exit_code == 0
+    assert cli("payouts", "resume", "--shortfall", *WHY).exit_code == 0
 
 
 def test_relay_role_cannot_resume_payouts_or_change_a_day_record(cli: Holdfast, harness: Harness) -> None:
     assert cli("database", "roles").exit_code == 0
     for statement in (
         "DELETE FROM payout_pauses",
+        "DELETE FROM shortfall_pauses",
         "UPDATE day_records SET verdict = 'ok'",
         "DELETE FROM day_records",
     ):

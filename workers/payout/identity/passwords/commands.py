@@ -12,6 +12,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, SecondCall
 from accounting.actions.result import Result
+from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.balances import read_seller_balances
@@ -47,7 +48,7 @@ _REQUEST_REASONS: Final = {
 _ASK_AGAIN: Final = "ask the shop for a new request"
 
 
-class UnlockSeller(Command):
+class UnlockSeller(EndsStop):
     """Lift a lockout caused by wrong passwords. Verify the seller's identity first."""
 
     policy = Policy("seller unlock", Approval.TWO_IN_PRODUCTION, area=Area.SENDERS)
@@ -58,6 +59,12 @@ class UnlockSeller(Command):
     shop: fields.ShopArgument
     seller: fields.SellerArgument
     why: fields.RequiredReasonOption
+
+    @property
+    def stop(self) -> Stop:
+        # A further wrong password changes the lockout that the proposal showed, which fails it too.
+        actions = {"seller_unlocked": "unlocked the seller", "password_reset_opened": "reset the password"}
+        return Stop(f"{self.shop}/{self.seller}", actions)
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)

@@ -11,6 +11,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
+from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import CommandFailed
 from ledger.ids import new_id
 from ledger.states import Verification
@@ -38,7 +39,7 @@ class _RecordVerdict(Command):
         )
 
 
-class VerifySeller(_RecordVerdict):
+class VerifySeller(_RecordVerdict, EndsStop):
     """
     Record that a seller's identity is verified, so that they can be paid. Needs two operators.
 
@@ -62,6 +63,14 @@ class VerifySeller(_RecordVerdict):
         fields.Instant | None,
         Option(metavar="TIME", help="When the verification expires (RFC 3339 or a date)."),
     ] = None
+
+    @property
+    def stop(self) -> Stop:
+        actions = {
+            "seller_verified": "verified the seller",
+            "seller_unverified": "withdrew the seller's verification",
+        }
+        return Stop(f"{self.shop}/{self.seller}", actions)
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
@@ -147,7 +156,8 @@ class UnverifySeller(_RecordVerdict):
         now = lock_verdicts(work)
         standing = store.find_verdict(work.connection, self.shop, self.seller)
         if standing and standing.by_operators and standing.state == Verification.UNVERIFIED:
-            return self._result(context, "is unverified already; nothing is changed", changed=False)
+            context.record("seller_unverified", f"{self.shop}/{self.seller}", {"repeated": True})
+            return self._result(context, "is unverified already; your reason is logged", changed=False)
         verdict = store.IdentityVerdict(
             verdict_id=new_id(),
             shop_id=self.shop,

@@ -15,4 +15,4 @@ def market(clock, cli, make_harness, engine, tmp_path):
     connector.kept.close()
     # The next test's connector has not seen this one's transfers.
     harness.delayed.clear()
-    harness.execute("DELETE FROM payout_pauses")
+    harness.execute("DELETE FROM payout_pauses; DELETE FROM shortfall_pauses")

@@ -28,7 +28,7 @@ def test_days_statement_pauses_payouts_if_a_chargeback_leaves_a_safeguarding_sho
     with database_engine(database_url) as engine, closing(Harness(engine)) as harness:
         clock.run()
         clock.step(-DAY_SECONDS)
-        harness.execute("DELETE FROM payout_pauses")
+        harness.execute("DELETE FROM shortfall_pauses")
         harness.execute(
             "INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban, pays_out,"
             " added_at) VALUES ('sim', :c, :c, :c, 'clients', false, true, clock_timestamp())",
@@ -59,4 +59,4 @@ def test_days_statement_pauses_payouts_if_a_chargeback_leaves_a_safeguarding_sho
         query = "SELECT difference_minor FROM day_records WHERE kind = 'safeguarding' AND currency = :c"
         assert harness.value(query, c=currency) == difference
         assert shop.surplus(today()) == difference
-        assert len(harness.execute("SELECT FROM payout_pauses")) == (difference < 0)
+        assert len(harness.execute("SELECT FROM shortfall_pauses")) == (difference < 0)

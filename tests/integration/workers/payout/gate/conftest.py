@@ -13,5 +13,5 @@ def market(harness, tmp_path):
     yield Market(harness, connector)
     connector.kept.close()
     # They would stop the next test's payouts.
-    harness.execute("DELETE FROM payout_pauses")
+    harness.execute("DELETE FROM payout_pauses; DELETE FROM shortfall_pauses")
     harness.execute("DELETE FROM forgotten")

@@ -20,6 +20,7 @@ from workers.banking.files.commands import DiscardBankFile
 from workers.messages import SubmitCreditReturn
 from workers.payout.identity.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.pauses.commands import PausePayouts, ResumePayouts, submit_waiting
+from workers.payout.pauses.store import pause_all
 from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
 from workers.payout.transfers.platform_payout_commands import RejectShopPayout
 from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
@@ -55,6 +56,19 @@ def _resume_all(market):
     _resend_return(market)
 
 
+def _find_shortfall(market):
+    """Payouts were paused for a maintenance at the time, and that pause has ended."""
+    market.run(PausePayouts(why="x"))
+    with market.harness.engine.begin() as connection:
+        pause_all(connection, why="money is missing", is_shortfall=True)
+    _resume_all(market)
+
+
+def _end_shortfall(market):
+    market.run(ResumePayouts(shortfall=True, why="x"))
+    _resend_return(market)
+
+
 def _resend_return(market):
     """Resend the credit return, as the overdue scan does."""
     waiting = market.harness.execute("SELECT return_id FROM credit_returns WHERE state = 'ready'")
@@ -71,6 +85,7 @@ STOPS = {
         lambda m: m.run(ResumePayouts(shop=m.shop, why="x")),
     ),
     "pause of all": Stop(lambda m: m.run(PausePayouts(why="x")), EVERYTHING, _resume_all, reports=False),
+    "shortfall": Stop(_find_shortfall, EVERYTHING, _end_shortfall, reports=False),
     "data loss": Stop(_lose_data, EVERYTHING, _recover, reports=False),
     "freeze": Stop(
         lambda m: m.run(FreezeSeller(**m.seller_options, reason="legal")),

@@ -1,0 +1,135 @@
+"""
+Ties a request that ends or loosens a stop to the stop that its author saw.
+
+Ada and Ben each propose to resume payouts, and Ada's proposal is approved. Days later, payouts are paused for
+a theft. Ben's proposal must not end that pause, so it closed when the first one ended. A second pause of what
+is already paused closes a proposal too, and so does a data loss, which may have erased such a pause.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from enum import StrEnum
+from typing import Final
+
+from sqlalchemy import Connection, select, tuple_
+
+from accounting.actions.command import Command, Rule
+from accounting.actions.context import CommandSession
+from accounting.actions.result import Result, moment
+from accounting.actions.store import LoggedAction, find_later_actions
+from accounting.errors import CommandFailed
+from infra.postgres.engine import read_now
+from infra.postgres.tables import forgotten, pause_causes
+
+# Stands for every shop in the tables of pauses; no shop can be called that.
+ALL_SHOPS: Final = "*"
+
+
+class PauseKind(StrEnum):
+    """The kind of a row in `pause_causes`, as the trigger of each table of pauses names it."""
+
+    PAYOUTS = "payouts"
+    SHORTFALL = "shortfall"
+    RELEASES = "releases"
+
+    @property
+    def as_event(self) -> str:
+        return "paused payouts for a shortfall" if self is PauseKind.SHORTFALL else f"paused {self}"
+
+
+@dataclass(frozen=True, slots=True)
+class StopChange:
+    """Something that started or ended a stop; `what` follows the name in `by`, as in "paused payouts"."""
+
+    at: datetime
+    by: str
+    what: str
+    reason: str = ""
+
+    def __str__(self) -> str:
+        reason = f" ({self.reason})" if self.reason else ""
+        return f"{self.by} {self.what} at {moment(self.at)} UTC{reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """What a command ends, by the records that start and end it."""
+
+    subject: str
+    """Its subject in the action log."""
+    actions: Mapping[str, str]
+    """The operator actions that start or end it, each with its `StopChange.what`."""
+    pauses: Collection[tuple[PauseKind, str]] = ()
+    """The pauses that stop the same money, each with its shop or `ALL_SHOPS`. Workers start them too."""
+    currency: str | None = None
+    """For a limit: actions that name another currency do not concern it."""
+
+    def select(self, actions: Sequence[LoggedAction]) -> list[LoggedAction]:
+        """Return those of the later `actions` that concern this stop."""
+        return [
+            action for action in actions if action.details.get("currency", self.currency) == self.currency
+        ]
+
+    def require_unchanged(self, connection: Connection, proposal_id: int, proposed_at: datetime) -> None:
+        """Refuse a request with the latest change of this stop that it has not made itself, if any."""
+        changes = list(self._find_changes(connection, proposal_id, proposed_at))
+        # A record from a clock that has since been set back would refuse every request until its time.
+        now = read_now(connection)
+        past = [change for change in changes if change.at <= now]
+        latest = max(past, key=lambda change: change.at, default=None)
+        if latest is not None:
+            raise CommandFailed(
+                f"nothing was done, because {latest}, after this was proposed. If it is still right, propose"
+                " it again"
+            )
+
+    def _find_changes(
+        self, connection: Connection, proposal_id: int, since: datetime
+    ) -> Iterator[StopChange]:
+        later = find_later_actions(connection, self.subject, self.actions.keys(), since=since)
+        of_others = [action for action in later if action.proposal_id != proposal_id]
+        for action in self.select(of_others):
+            yield StopChange(action.acted_at, action.operator, self.actions[action.action], action.reason)
+
+        cause = pause_causes.c
+        pauses = select(pause_causes).where(
+            tuple_(cause.kind, cause.shop_id).in_([(kind.value, shop) for kind, shop in self.pauses]),
+            cause.paused_at > since,
+        )
+        for pause in connection.execute(pauses):
+            yield StopChange(pause.paused_at, pause.paused_by, PauseKind(pause.kind).as_event, pause.reason)
+
+        for lost_at in connection.scalars(select(forgotten.c.found_at).where(forgotten.c.found_at > since)):
+            yield StopChange(lost_at, "holdfast", "recorded a data loss")
+
+
+class EndsStop(Command):
+    """
+    A command that ends or loosens a stop. Its request fails if that stop has ended or begun again since.
+
+    The check follows `execute`, in its transaction. So whatever starts the stop must take a lock that
+    `execute` takes too, and leave a record, even if the stop is already in force. Then either the check sees
+    it, or it starts after the commit.
+    """
+
+    @property
+    def stop(self) -> Stop:
+        raise NotImplementedError
+
+    def run(
+        self, session: CommandSession, *, within: Connection | None = None, rule: Rule | None = None
+    ) -> Result:
+        result = super().run(session, within=within, rule=rule)
+        if session.request is not None and within is not None:
+            self.stop.require_unchanged(within, session.request.proposal_id, session.request.proposed_at)
+        return result
+
+
+def with_later_causes_sql(kind: PauseKind, pause: str) -> str:
+    """SQL for a pause's reason, with those of the pauses that it absorbed: "upgrade; then sam: a theft"."""
+    return f"""{pause}.reason || coalesce((
+        SELECT string_agg('; then ' || later.paused_by || ': ' || later.reason, '' ORDER BY later.paused_at)
+        FROM pause_causes AS later
+        WHERE (later.kind, later.shop_id) = ('{kind}', {pause}.shop_id) AND later.is_repeat
+          AND later.paused_at >= {pause}.paused_at), '')"""
