@@ -11,6 +11,7 @@ from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
 from workers.query.monitoring.backlog import read_backlogs
 
 _NAME: Final = "backlog"
+_REMEDY: Final = "add processes to that pool; if the number does not fall, read its logs"
 
 
 def check_backlog() -> Iterator[Diagnosis]:
@@ -34,5 +35,4 @@ def check_backlog() -> Iterator[Diagnosis]:
             f"{backlog.pool} is behind with {backlog.work.replace('_', ' ')}:"
             f" {backlog.items:,} waiting, the oldest for {backlog.oldest_seconds:.0f} s"
         )
-        remedy = f"add {backlog.pool} processes; if the number does not fall, read their logs"
-        yield Diagnosis(_NAME, True, detail, remedy)
+        yield Diagnosis(_NAME, True, detail, _REMEDY)

@@ -26,7 +26,7 @@ from workers.payout.gate.store import gate_sql
 BEHIND_SECONDS: Final = 60
 COUNT_AT_MOST: Final = 100_000
 # The gate is costly to ask.
-TRANSFERS_AT_MOST: Final = 2_000
+TRANSFERS_AT_MOST: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,4 +97,4 @@ def test_doctor_names_the_pool_whose_work_is_over_a_minute_old(harness, database
     harness.run()
     assert behind.level == "warning"
     assert behind.detail.startswith("payout is behind with attempts: 2 waiting, the oldest for ")
-    assert behind.remedy.startswith("add payout processes")
+    assert behind.remedy.startswith("add processes")
