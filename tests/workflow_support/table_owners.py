@@ -14,7 +14,7 @@ OWNERS = {
     "infra/keys/": "holdfast_keys sender_keys",
     "infra/messaging/": """
         asked_again consumer_leases events full_queues inbox outbox probe_reports quarantine_overflow
-        queue_progress recorded_messages set_aside_events signed_messages
+        queue_backlogs queue_progress recorded_messages set_aside_events signed_messages
     """,
     "infra/postgres/": "deployment sweep_marks",
     "workers/escrow/card_orders/": "losses unnamed_losses",
