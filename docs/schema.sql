@@ -2214,6 +2214,7 @@ CREATE TABLE public.release_pauses (
     reason text NOT NULL,
     resumed_at timestamp with time zone,
     waits_until timestamp with time zone,
+    data_loss_at timestamp with time zone,
     CONSTRAINT release_pauses_times_check CHECK ((((resumed_at IS NULL) = (waits_until IS NULL)) AND (paused_at <= resumed_at) AND (resumed_at <= waits_until)))
 );
 
@@ -2232,11 +2233,16 @@ UNION ALL
     'pause'::text AS cause,
     p.paused_at AS started_at,
     p.resumed_at AS ended_at,
-    LEAST(p.waits_until, ( SELECT COALESCE(max(forgotten.forgotten_until), '-infinity'::timestamp with time zone) AS "coalesce"
-           FROM public.forgotten
-          WHERE ((forgotten.state <> 'ended'::text) AND ((forgotten.forgotten_until <= p.paused_at) OR (EXISTS ( SELECT
-                   FROM public.outages o
-                  WHERE ((o.shop_id = p.shop_id) AND (o.started_at = p.paused_at)))))))) AS due_from,
+        CASE
+            WHEN ((p.data_loss_at IS NOT NULL) AND (NOT (EXISTS ( SELECT
+               FROM public.outages o
+              WHERE (((o.shop_id = p.shop_id) AND (o.started_at = p.paused_at)) AND (o.ended_at > p.data_loss_at)))))) THEN '-infinity'::timestamp with time zone
+            ELSE LEAST(p.waits_until, ( SELECT COALESCE(max(forgotten.forgotten_until), '-infinity'::timestamp with time zone) AS "coalesce"
+               FROM public.forgotten
+              WHERE ((forgotten.state <> 'ended'::text) AND ((forgotten.forgotten_until <= p.paused_at) OR (EXISTS ( SELECT
+                       FROM public.outages o
+                      WHERE ((o.shop_id = p.shop_id) AND (o.started_at = p.paused_at))))))))
+        END AS due_from,
     COALESCE(p.waits_until, 'infinity'::timestamp with time zone) AS waits_until
    FROM public.release_pauses p;
 
@@ -2695,6 +2701,53 @@ CREATE TABLE public.refund_parts (
     place integer,
     CONSTRAINT refund_parts_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint)))
 );
+
+CREATE VIEW public.refund_proposals AS
+ WITH stored AS NOT MATERIALIZED (
+         SELECT proposals.proposal_id,
+            split_part((proposals.effect #>> '{0,subject}'::text[]), '/'::text, 1) AS shop_id,
+            (proposals.effect #>> '{0,details,order}'::text[]) AS order_id,
+            (proposals.effect #> '{0,details,parts}'::text[]) AS sellers,
+            proposals.proposed_at,
+                CASE
+                    WHEN (proposals.state = 'done'::text) THEN proposals.carried_out_at
+                    ELSE LEAST(proposals.expires_at, proposals.carried_out_at,
+                    CASE
+                        WHEN (proposals.state = 'rejected'::text) THEN proposals.decided_at
+                        ELSE NULL::timestamp with time zone
+                    END)
+                END AS ends_at,
+            (proposals.state = ANY (ARRAY['proposed'::text, 'approved'::text])) AS is_undecided,
+            (proposals.state = 'done'::text) AS is_executed
+           FROM public.proposals
+          WHERE (proposals.command = ANY (ARRAY['refund request'::text, 'dispute resolve'::text, 'recover adopt refund'::text]))
+        )
+ SELECT stored.proposal_id,
+    stored.shop_id,
+    stored.order_id,
+    stored.sellers,
+    stored.proposed_at,
+    stored.ends_at,
+    stored.is_undecided,
+    stored.is_executed
+   FROM stored
+UNION ALL
+ SELECT NULL::bigint AS proposal_id,
+    lost.shop_id,
+    lost.order_id,
+    (action.value -> 'seller_ids'::text) AS sellers,
+    ((action.value ->> 'at'::text))::timestamp with time zone AS proposed_at,
+    lost.found_at AS ends_at,
+    false AS is_undecided,
+    false AS is_executed
+   FROM ((public.forgotten f
+     CROSS JOIN LATERAL jsonb_array_elements(f.actions) action(value))
+     CROSS JOIN LATERAL ( SELECT split_part((action.value ->> 'subject'::text), '/'::text, 1) AS shop_id,
+            "substring"((action.value ->> 'subject'::text), '/(.*)'::text) AS order_id,
+            GREATEST(f.found_at, f.forgotten_until) AS found_at) lost)
+  WHERE ((f.actions @> '[{"action": "refund_proposed"}]'::jsonb) AND ((action.value ->> 'action'::text) = 'refund_proposed'::text) AND (NOT (EXISTS ( SELECT
+           FROM stored
+          WHERE (((stored.shop_id = lost.shop_id) AND (stored.order_id = lost.order_id)) AND stored.is_executed AND (stored.ends_at > lost.found_at))))));
 
 CREATE TABLE public.replays (
     replay_id bigint NOT NULL,
@@ -4465,6 +4518,8 @@ CREATE INDEX postings_rare_idx ON public.postings USING btree (kind) WHERE (kind
 CREATE INDEX postings_xact_idx ON public.postings USING btree (xact);
 
 CREATE INDEX proposals_open_idx ON public.proposals USING btree (proposal_id) WHERE (state = ANY (ARRAY['given'::text, 'proposed'::text, 'approved'::text]));
+
+CREATE INDEX proposals_refunds_idx ON public.proposals USING btree (((effect #>> '{0,details,order}'::text[]))) WHERE (command = ANY (ARRAY['refund request'::text, 'dispute resolve'::text, 'recover adopt refund'::text]));
 
 CREATE INDEX recorded_messages_failed_idx ON public.recorded_messages USING btree (first_seen_at) WHERE (kind <> 'quarantine'::text);
 

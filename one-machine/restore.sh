@@ -388,10 +388,11 @@ declare_loss() {
     # The lost broker may have held older messages.
     since=$(date -u -d "$restored_to - 1 day" +%FT%TZ)
     remember since "$since"
+    # Releases would overtake lost disputes and refunds. Up to 0.13.0 declaring pauses none, and a later pause
+    # spares the holds that are already due.
+    pause releases
     as_owner recover declare --since "$restored_to" --why "$loss_reason"
     pause payouts
-    # Releases would overtake lost disputes and refunds.
-    pause releases
     sql holdfast --single-transaction \
         -c "UPDATE connector.lines SET told_at = NULL WHERE told_at > '$since'" \
         -c "UPDATE connector.statements SET told_at = NULL WHERE told_at > '$since'" \
@@ -422,7 +423,7 @@ print_way_back() {
   Deleting $copy_marker is no longer enough. Declare the loss again, which puts payments in doubt:
     set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
     holdfast recover declare --since $(recall restored_to) --why "the storage was rolled back"
-  Then confirm the bank's list with \`holdfast bank files confirm\`: docs/operate/restore-cases.md#take-back-a-wrong-no
+  That pauses releases again. Then confirm the bank's list with \`holdfast bank files confirm\`: docs/operate/restore-cases.md#take-back-a-wrong-no
 END
     if ! reports_unknown_debits; then
         cat <<END

@@ -170,8 +170,9 @@ class HoldStatus(_Part):
 
     With `awaits_delivery`, it is not released before its `order.delivered`, whatever `release_at` is.
 
-    `delayed_by` is given if an outage or a pause keeps the hold past `release_at`. It can then be disputed
-    until `delayed_until`, which is absent while the pause lasts.
+    `delayed_by` is given if an outage or a pause keeps the hold past `release_at`; operators' proposal to
+    refund it counts as a pause. It can then be disputed until `delayed_until`, which is absent while the
+    pause lasts.
     """
 
     hold_id: str

@@ -5,8 +5,8 @@ Its fields are its options, and its docstring is its help. A stored request hold
 as text, so never rename a field.
 
 Every command has a `policy`, which says who may run it, and an `execute`. It may override `check`,
-`facts`, `find_currency`, `required_approval`, `only_restricts`, `execute_directly` and `prepare`. One that
-commits page by page derives from `PagedCommand`.
+`facts`, `find_currency`, `required_approval`, `lock_for_proposal`, `only_restricts`, `execute_directly` and
+`prepare`. One that commits page by page derives from `PagedCommand`.
 """
 
 from collections.abc import Mapping
@@ -122,6 +122,13 @@ class BaseCommand(BaseModel):
         if approval is Approval.TWO or (approval is Approval.TWO_IN_PRODUCTION and context.is_production):
             return self.policy.what or self.policy.name
         return None
+
+    def lock_for_proposal(self, connection: Connection) -> None:
+        """
+        Lock what a worker must not change between the dry run and the storing of the proposal.
+
+        The dry run's own locks end with its rollback.
+        """
 
     def only_restricts(self, context: Context) -> bool:  # noqa: ARG002 - for subclasses
         """Return, under lock, whether the command only lowers a limit; any operator may then run it."""

@@ -156,6 +156,7 @@ class Executor:
         with self._locked(proposal) as connection:
             warning = None
             if not isinstance(command, PagedCommand):
+                command.lock_for_proposal(connection)
                 with connection.begin_nested() as dry_run:
                     result = command.run(session, within=connection)
                     dry_run.rollback()

@@ -81,6 +81,7 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
     frozen = history.explain_frozen()
     sentences = [capitalized(frozen)] if frozen else []
     sentences.append(f"{where}{_waits(status, history, state)}")
+    sentences += map(capitalized, history.explain_proposals())
     sentences += map(grouped, history.explain_refunds())
     sentences += _describe_clawbacks(history)
     sentences += map(capitalized, history.explain_deliveries(moment))

@@ -29,6 +29,7 @@ from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
 from schemas.reasons import Reason
+from workers.escrow.interruptions.decisions import DelayCause
 from workers.ordering.outage_store import find_outage_waits
 from workers.payout.gate.decisions import TransferStage
 from workers.payout.identity.destinations.decisions import CLOSED_ACCOUNT_CODES
@@ -81,6 +82,11 @@ HOLD_WAITS: Final[Mapping[Why | None, str | None]] = {
     Why.PEOPLE: "checks",
     Why.CHARGED_BACK: "reversed",
     Why.DISPUTED: "dispute",
+}
+HOLD_DELAYS: Final[Mapping[DelayCause, str]] = {
+    "outage": "interruption",
+    "pause": "interruption",
+    "refund_proposal": "checks",
 }
 PAYOUT_STATES: Final[Mapping[str, str]] = {
     "checking": "checking",
@@ -350,7 +356,7 @@ def _describe_hold(
         "is_card": row["is_card"],
         "starts_at_funding": bool(row["starts_at_funding"]),
         "frozen_for": sorted({freeze.cause for freeze in freezes}),
-        "waits_for": HOLD_WAITS[status.why] or ("interruption" if status.delay else None),
+        "waits_for": HOLD_WAITS[status.why] or (status.delay and HOLD_DELAYS[status.delay.cause]),
         "delayed_until": status.delay and status.delay.until,
     }
 

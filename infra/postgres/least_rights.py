@@ -251,6 +251,10 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "signed_messages": {"u": ("messages", "proven_at")},
         "seller_links": {"u": ("drained_at",)},
         "outages": {"u": ("ended_at", "waits_until")},
+        "release_pauses": {
+            "i": ("shop_id", "paused_at", "paused_by", "reason", "data_loss_at"),
+            "u": ("data_loss_at",),
+        },
         "password_attempts": {"r": _ATTEMPT_FACTS},
     },
     "query": {"holdfast_keys": {"r": _PUBLIC_KEYS}, "events": {"i": _EVENT_COLUMNS}},

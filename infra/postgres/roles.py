@@ -75,6 +75,7 @@ _BOOKS: Final = {
     "payments": "r",
     "holds": "r",
     "interruptions": "r",
+    "refund_proposals": "r",
     "bank_credits": "r",
     "bank_debits": "r",
     "credit_owners": "r",
@@ -99,7 +100,7 @@ _VIEWS: Final = (
     "entry_needs", "seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts",
     "open_data_losses", "unproven_losses", "unverified_payees",
     "bank_reach",
-    "interruptions",
+    "interruptions", "refund_proposals",
 )  # fmt: skip
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
 _KEYS: Final = {"signing_keys": "r", "sealing_keys": "r"}
@@ -234,6 +235,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "payments": "ru",
         "holds": "riu",
         "interruptions": "r",
+        "refund_proposals": "r",
         "api_check": "r",
         "disputes": "riu",
         "dispute_holds": "ri",
@@ -320,7 +322,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "operator_actions": "r",
         "chain_progress": "r",
         # A withdrawal that was undecided then waits for its seller's releases.
-        **dict.fromkeys(("high_water_marks", "interruptions"), "r"),
+        **dict.fromkeys(("high_water_marks", "interruptions", "refund_proposals"), "r"),
         # A cooling-off ends only once it is known whether the API was down.
         "api_check": "r",
     },
@@ -422,6 +424,9 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "replays": "riu",
         "high_water_marks": "riud",
         "outages": "riu",
+        # It pauses releases for a data loss; only operators resume them.
+        "release_pauses": "riu",
+        "refund_proposals": "r",
         "api_check": "riu",
         "interruptions": "r",
         "forgotten": "riu",
@@ -520,6 +525,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         **_REFUND_RETURNS,
     },
     "bank": {"providers": ("payer_account",)},
+    "relay": {"proposals": ("proposal_id", "proposed_by")},
     "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},
     "operator": {"webhook_secrets": ("shop_id", "secret_id", "encrypted_under", "not_after")},
     # What the to-do list and the backlogs read, for the exporter.

@@ -41,6 +41,8 @@ class ReplayRecovery:
                 _await(partial(self._has_advanced, self._position()), "the replay advances")
             replayed = time.monotonic()
             gap = self._find_gap()
+            if gap is not None:
+                self._repeat_releases()
             then(gap)
             try:
                 _await(self._may_resume, "every transfer of the bank is known")
@@ -53,6 +55,22 @@ class ReplayRecovery:
         finally:
             self._terminal.close()
         return f"replayed after {replayed - began:.0f} s, payouts resumed by {names}"
+
+    def _repeat_releases(self) -> None:
+        """A gap has paused releases, so the replay has withheld the withdrawals that need them."""
+        self._resume_releases()
+        _await(
+            lambda: self._terminal.run(["releases", "status", "--json"])[1].strip() == "[]", "the wait ends"
+        )
+        self._terminal.run(["recover", "replay", "--no-wait", "--operator", "ada", "--why", "released"])
+        _await(self._is_replayed, "the second replay ends", timeout_s=_REPLAY_SECONDS)
+        self._resume_releases()
+
+    def _resume_releases(self) -> None:
+        exit_code, output = self._terminal.run(
+            ["releases", "resume", "--operator", "ada", "--why", "replayed"]
+        )
+        assert exit_code == 0, output
 
     def _report(self) -> dict[str, Any] | None:
         """Return the output of `recover report`; None while it fails, such as while the bank is starting."""

@@ -151,6 +151,9 @@ class Site:
             process.wait_until_ready()
 
     def end_the_data_loss(self):
+        as_ada = self.system.environment | {"HOLDFAST_DATABASE_URL": self.ada.database_url}
+        with closing(Terminal(as_ada)) as terminal:
+            wait_for_success(terminal, "releases", "resume", "--why", "nothing is left to resend")
         with closing(Terminal(self.system.environment)) as terminal:
             wait_for_success(terminal, "recover", "report")
         by_two = ("--operator", "ada", "--second-operator", "ben", "--why", "all transfers are known")

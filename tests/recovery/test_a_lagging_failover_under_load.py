@@ -145,6 +145,7 @@ def test_possible_broker_restart_is_reported_and_keeps_payouts_stopped(
     exit_code, output = run("replay", "--why", "failover")
     assert exit_code == 1
     assert f"may lack the events sent from {since:%Y-%m-%d %H:%M:%S}" in output
+    assert "releases are paused" in output
     assert not is_recovered(system)
 
     waiting = shop.withdraws("s", 1_000)

@@ -101,6 +101,7 @@ def test_example_shop_resends_an_order_and_a_dispute_lost_in_a_restore(system, p
                 resent = shop.run_module("examples.webshop.resend", since)
                 assert (resent.returncode, resent.stdout[:9]) == (0, "5 events "), resent.stderr
             assert read_holds(system) == {"kept": "frozen", "lost": "held"}
+        system.holdfast("releases", "resume", "--why", "the shop has resent")
         operators = ("--operator", "ada", "--second-operator", "ben")
         system.holdfast_of_the_owner(("recover", "resume", "--why", "the shop has resent", *operators))
 

@@ -107,7 +107,9 @@ def republish_statement(system: System, *orders: dict[str, Any]) -> None:
     assert {decision["subject"] for decision in decisions["credit_without_order"]} == wanted
 
 
-def resend(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], lost: LostActivity) -> None:
+def resend(
+    system: System, shop: Shop, again: Sequence[Message], waiting: dict[str, Any], lost: LostActivity
+) -> None:
     """Resend orders first, then events about them, and withdrawals once their money is released."""
     orders = [message for message in again if message.routing_key == "order.paid"]
     others = [
@@ -117,6 +119,8 @@ def resend(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], lost: 
     shop.wait_for_event("order.funded", order_id=lost.refunded_order["order_id"])
     shop.publish(*others)
     shop.wait_for_event("refund.accepted", refund_id=lost.refund)
+    assert shop.count_received("hold.released") == 0, "the data loss has paused releases"
+    system.holdfast("releases", "resume", "--why", "the shop has resent its events")
     for order in (waiting, lost.late_order, lost.refunded_order):
         shop.wait_for_event("hold.released", order_id=order["order_id"], timeout_s=60)
     withdrawals = [
@@ -196,7 +200,7 @@ def test_point_in_time_restore_pays_nothing_twice_and_passes_the_audit(
     republish_statement(system, lost.late_order, lost.refunded_order)
     narrate("the bank says its statement again: two credits wait for orders that were forgotten")
 
-    resend(shop, shop.published[published_before:], waiting, lost)
+    resend(system, shop, shop.published[published_before:], waiting, lost)
     assert report(system) == (True, {}), "everything that the bank has made is known again"
     assert ids_at_bank(system) == paid_before, "nothing went to the bank while payouts were paused"
     narrate("the shop says again what was forgotten; nothing is left to decide")

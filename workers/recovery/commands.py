@@ -31,6 +31,7 @@ from workers.recovery.data_loss_store import declare_loss, end_losses, find_loss
 from workers.recovery.decisions import Decision, DiscrepancyKind, concerns_payouts, is_among
 from workers.recovery.high_water_store import find_server
 from workers.recovery.overrides import check_overrides, read_override
+from workers.recovery.release_pauses import pause_for_incomplete_replay, remind_of_releases
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
 from workers.recovery.restore_reconciliation import (
     describe_unresolved_loss,
@@ -48,7 +49,9 @@ class RequestReplay(Command):
     policy = Policy("recover replay", Approval.OWNER)
 
     since: Annotated[fields.Instant | None, Option(help="The restore point.")] = None
-    give_up: Annotated[bool, Option("--cancel", help="Cancel the running replay.")] = False
+    give_up: Annotated[bool, Option("--cancel", help="Cancel the running replay, and pause releases.")] = (
+        False
+    )
     why: fields.RequiredReasonOption
 
     def execute(self, context: Context) -> Result:
@@ -58,7 +61,10 @@ class RequestReplay(Command):
             if cancelled is None:
                 raise CommandFailed("no replay is running")
             context.record("replay_given_up", str(cancelled))
-            return Result({"cancelled": cancelled}, "the replay is cancelled; releases continue")
+            pause_for_incomplete_replay(connection, cancelled)
+            return Result(
+                {"cancelled": cancelled}, ["the replay is cancelled", *remind_of_releases(connection)]
+            )
         since = self.since or min(
             (loss.since for loss in find_losses(connection) if loss.since), default=None
         )
@@ -72,7 +78,7 @@ class RequestReplay(Command):
 
 class DeclareDataLoss(Command):
     """
-    Stop payouts for a data loss that Holdfast cannot detect, as after restoring a whole machine's snapshot.
+    Stop payouts and releases for a data loss that Holdfast cannot detect, as after restoring a snapshot.
 
     Run it before any of Holdfast's processes starts, and then recover as from a detected loss.
     """
@@ -89,10 +95,12 @@ class DeclareDataLoss(Command):
             raise BadUsage("--since is in the future: give the time of the snapshot, with its time zone")
         loss = declare_loss(context.connection, server, since=self.since)
         context.record("data_loss_declared", "all shops", {"since": loss.since})
-        return Result(
-            {"since": loss.since, "until": loss.until},
+        stopped = (
             f"payouts are stopped, because the database has lost {loss}; start the processes, and run"
-            " `holdfast recover report`",
+            " `holdfast recover report`"
+        )
+        return Result(
+            {"since": loss.since, "until": loss.until}, [stopped, *remind_of_releases(context.connection)]
         )
 
 
@@ -174,6 +182,7 @@ class ResumeAfterDataLoss(Command):
                 *self._describe_overrides(),
                 f"{ended} data losses are resolved: {submitted} payouts and refunds go to the bank now",
                 *describe_remaining_stops(context.connection),
+                *remind_of_releases(context.connection),
             ],
         )
 
@@ -384,6 +393,9 @@ class ImportRefund(_ImportTransfer):
 
     def find_currency(self, connection: Connection) -> str | None:
         return find_order_currency(connection, self.shop, self.order)
+
+    def lock_for_proposal(self, connection: Connection) -> None:
+        refunds.lock_shares(connection, self.shop, self.order)
 
     def prepare(self, session: CommandSession) -> None:
         self._fetch(session, self.refund_key.hex, f"refund {self.refund}")

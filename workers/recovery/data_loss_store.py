@@ -16,6 +16,7 @@ from sqlalchemy import Connection, Row, func, select, text, update
 
 from infra.postgres.states import LossState
 from infra.postgres.tables import forgotten
+from workers.escrow.interruptions.store import pause_for_data_loss
 from workers.recovery.high_water_store import (
     HighWaterMark,
     Identity,
@@ -111,7 +112,8 @@ def record_loss(
     """
     Record a data loss, or extend the open one; `lacking` are the missing high-water marks, oldest first.
 
-    An empty `lacking` means that the broker has no marks and another server wrote the last one.
+    An empty `lacking` means that the broker has no marks and another server wrote the last one. Releases
+    are then paused, as for any loss that a replay may not repeat in full; see `release_pauses`.
     """
     earlier = find_open_loss(connection)
     gap = span_unprocessed([gap, earlier.gap if earlier else None], processed_until=NO_GAP.until)
@@ -140,7 +142,10 @@ def record_loss(
     row = connection.execute(_RECORD_LOSS, values).one()
     if lacking:
         adopt_marks(connection, lacking, row.forgotten_id)
-    return _loss(row)
+    loss = _loss(row)
+    if not lacking or loss.since is None or loss.gap is not None:
+        pause_for_data_loss(connection, why="a data loss may have taken disputes and refunds")
+    return loss
 
 
 def declare_loss(connection: Connection, server: Server, *, since: datetime) -> Loss:

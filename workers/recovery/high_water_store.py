@@ -17,10 +17,12 @@ from msgspec import Struct
 from sqlalchemy import Connection, text
 from sqlalchemy.exc import DBAPIError
 
+from accounting.facts import is_open_hold_sql
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import array_of
+from infra.postgres.lookups import filter_sql
 from infra.postgres.tables import IS_ANSWER
-from ledger.ids import ShopId
+from ledger.ids import SellerId, ShopId
 from workers.escrow.disputes.operator_decisions import ACTIONS
 from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption
 from workers.escrow.interruptions.store import find_in_force
@@ -32,6 +34,8 @@ from workers.recovery.stream_gaps import Gap
 _KEEP_SECONDS = 3_600
 # An action may commit this long after its timestamp, so several marks list it.
 _ACTIONS_REACH = timedelta(minutes=2)
+# A request may wait ten minutes for the `approvals` process before it becomes a proposal.
+_PROPOSALS_REACH = _ACTIONS_REACH + timedelta(minutes=10)
 _ACTIONS_AT_MOST = 20
 _INTERRUPTIONS_AT_MOST = 10
 _SUBJECT_CHARACTERS = 200
@@ -40,13 +44,19 @@ _HEXADECIMAL = 16
 
 @dataclass(frozen=True, slots=True)
 class ListedAction:
-    """An operator's action, with enough detail to repeat it."""
+    """
+    An operator's action, with enough detail to repeat it.
+
+    An open proposal to refund is listed too, as `refund_proposed` with its order and `seller_ids`. If it is
+    lost, the view `refund_proposals` still holds those shares.
+    """
 
     at: datetime
     operator: str
     action: str
     subject: str
     decision: OperatorDecision | None = None
+    seller_ids: tuple[SellerId, ...] = ()
 
 
 class HighWaterMark(Struct, frozen=True):
@@ -221,33 +231,53 @@ def write_mark(
     return mark
 
 
+# Only with the shares that they hold: one that was released before must be released again.
+_OPEN_PROPOSALS = f"""
+    SELECT r.proposed_at, (SELECT proposed_by FROM proposals WHERE proposal_id = r.proposal_id),
+           'refund_proposed', r.shop_id || '/' || r.order_id, NULL, held.seller_ids
+    FROM refund_proposals AS r
+    CROSS JOIN LATERAL (
+        SELECT array_agg(h.seller_id ORDER BY h.seller_id) AS seller_ids
+        FROM payments AS p JOIN holds AS h USING (payment_id)
+        WHERE (p.shop_id, p.order_id) = (r.shop_id, r.order_id) AND r.sellers ? h.seller_id
+          AND {filter_sql(is_open_hold_sql("h"))}
+    ) AS held
+    WHERE r.is_undecided AND r.proposed_at > statement_timestamp() - CAST(:proposals_reach AS interval)
+      AND held.seller_ids IS NOT NULL
+    ORDER BY r.proposed_at DESC LIMIT :most
+"""
+
+
 def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
     rows = connection.execute(
-        text("""
-            SELECT acted_at, operator, action, left(subject, :characters),
-                   CASE WHEN action = ANY(CAST(:decisions AS text[])) THEN details END
-            FROM (
-                SELECT * FROM operator_actions ORDER BY action_id DESC LIMIT :most
-            ) AS newest
-            WHERE acted_at > statement_timestamp() - CAST(:reach AS interval) ORDER BY action_id
+        text(f"""
+            (SELECT acted_at, operator, action, left(subject, :characters),
+                    CASE WHEN action = ANY(CAST(:decisions AS text[])) THEN details END,
+                    CAST('{{}}' AS text[])
+             FROM (SELECT * FROM operator_actions ORDER BY action_id DESC LIMIT :most) AS newest
+             WHERE acted_at > statement_timestamp() - CAST(:reach AS interval) ORDER BY action_id)
+            UNION ALL ({_OPEN_PROPOSALS})
         """),
         {
             "characters": _SUBJECT_CHARACTERS,
             "most": _ACTIONS_AT_MOST,
             "reach": _ACTIONS_REACH,
+            "proposals_reach": _PROPOSALS_REACH,
             "decisions": [*ACTIONS.values()],
         },
     )
-    return tuple(
+    actions = [
         ListedAction(
             at=acted_at,
             operator=operator,
             action=action,
             subject=subject,
             decision=_read_decision(action, subject, details),
+            seller_ids=tuple(seller_ids),
         )
-        for acted_at, operator, action, subject, details in rows
-    )
+        for acted_at, operator, action, subject, details, seller_ids in rows
+    ]
+    return tuple(sorted(actions, key=lambda listed: listed.at))
 
 
 def _read_decision(action: str, subject: str, details: Mapping[str, Any] | None) -> OperatorDecision | None:
@@ -283,9 +313,13 @@ def find_forgotten_actions(
         before = mark
     recorded_times = set(
         connection.execute(
-            text(
-                "SELECT acted_at FROM operator_actions WHERE acted_at = ANY(CAST(:moments AS timestamptz[]))"
-            ),
+            text("""
+                SELECT acted_at FROM operator_actions WHERE acted_at = ANY(CAST(:moments AS timestamptz[]))
+                UNION ALL
+                SELECT proposed_at FROM refund_proposals
+                WHERE proposed_at = ANY(CAST(:moments AS timestamptz[])) AND proposal_id IS NOT NULL
+                  AND order_id IS NOT NULL
+            """),
             {"moments": array_of([action.at for action in listed_actions])},
         ).scalars()
     )

@@ -49,15 +49,25 @@ AWAITS_DEBIT: Final = f"""(
             {_has_open_reversal(_has_reference(_OF_PAYMENT))}) END
 )"""
 
-# For a hold `h`: the first moment from `release_at` on that is in no interruption of its shop, nor in the
-# wait after one. Interruptions that were recorded while the clock was far ahead do not count.
+# For a hold `h`: the end of its period, or of the last proposal to refund it if that is later. A proposal
+# that was not executed counts for one more protection day.
+_UNCONTESTED_AT: Final = """greatest(h.release_at, (
+    SELECT max(least(r.ends_at, statement_timestamp())
+               + CASE WHEN r.is_executed THEN 0 ELSE h.day_seconds END * interval '1 second')
+    FROM refund_proposals AS r
+    WHERE r.shop_id = h.shop_id AND r.order_id = h.order_id AND r.sellers ? h.seller_id
+      AND (r.is_undecided OR r.ends_at < statement_timestamp() + interval '1 day')))"""
+# For a hold `h`: the first moment from then on that is in no interruption of its shop, nor in the wait after
+# one. Proposals and interruptions that ended while the clock was far ahead do not count.
 _OF_THE_SHOP: Final = (
     "interruptions AS i WHERE i.shop_id IN ('*', h.shop_id) AND i.waits_until > h.release_at"
     " AND (i.ended_at IS NULL OR i.ended_at < statement_timestamp() + interval '1 day')"
 )
 DUE_AT: Final = f"""(
-    SELECT min(moment) FROM (SELECT h.release_at UNION ALL SELECT i.waits_until FROM {_OF_THE_SHOP})
-        AS candidates(moment)
+    SELECT min(moment) FROM (SELECT {_UNCONTESTED_AT} {FENCE}) AS uncontested(since)
+    CROSS JOIN LATERAL (
+        SELECT since UNION ALL SELECT i.waits_until FROM {_OF_THE_SHOP} AND i.waits_until > since
+    ) AS candidates(moment)
     WHERE NOT EXISTS (SELECT FROM {_OF_THE_SHOP} AND i.due_from <= moment AND moment < i.waits_until)
 )"""
 

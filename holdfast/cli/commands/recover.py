@@ -20,6 +20,7 @@ from infra.postgres.states import LossState
 from workers.recovery.data_loss_store import Loss, find_losses
 from workers.recovery.decisions import Decision, DiscrepancyKind
 from workers.recovery.erasures import LostErasure, find_lost_erasures
+from workers.recovery.release_pauses import remind_of_releases
 from workers.recovery.restore_reconciliation import fetch_transfers, find_decisions
 from workers.recovery.store import find_last_received
 from workers.recovery.stream_gaps import REPUBLISH
@@ -61,6 +62,7 @@ def report(*, json: JsonOption = False) -> None:
         since = min((loss.since for loss in losses if loss.since), default=None)
         last_heard = find_last_received(connection, since)
         erasures = find_lost_erasures(connection, _read_erasures(environment.settings.archive_folder))
+        paused = remind_of_releases(connection)
     if json:
         print_json(
             {
@@ -68,12 +70,15 @@ def report(*, json: JsonOption = False) -> None:
                 "forgotten": [asdict(loss) for loss in losses],
                 "decisions": [asdict(decision) for decision in decisions],
                 "last_heard": last_heard,
+                "releases_paused": bool(paused),
                 "lost_erasures": [asdict(erasure) for erasure in erasures],
             }
         )
     else:
         _print_text(losses, last_heard, decisions, listed)
         _print_erasures(erasures)
+        for line in paused:
+            print_line(line)
     if decisions:
         raise typer.Exit(FAILED)
 

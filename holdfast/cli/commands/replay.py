@@ -17,6 +17,7 @@ from holdfast.cli.running import OperatorOption, print_result, submitting
 from holdfast.environment import Environment
 from ledger.states import ReplayState
 from workers.recovery.commands import RequestReplay
+from workers.recovery.release_pauses import remind_of_releases
 from workers.recovery.replay.coverage import find_gap
 from workers.recovery.replay.store import (
     Replay,
@@ -44,7 +45,9 @@ SinceOption = Annotated[
     ),
 ]
 WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Show progress until the replay ends.")]
-GiveUpOption = Annotated[bool, typer.Option("--cancel", help="Cancel the running replay.")]
+GiveUpOption = Annotated[
+    bool, typer.Option("--cancel", help="Cancel the running replay, and pause releases.")
+]
 
 
 @example("--since 2026-12-01T00:00:00Z --why 'ticket 4711'")
@@ -62,7 +65,7 @@ def replay(
 
     The relay process reads them from the copy that RabbitMQ keeps in a stream. Events that the database
     already has are skipped, so it is safe to repeat. Exits 1 if the stream does not reach back far enough or
-    may have a gap, or some events were displaced or not accepted.
+    may have a gap, both of which pause releases, or if some events were displaced or not accepted.
     """
     command = RequestReplay(since=since, give_up=give_up, why=why)
     with submitting(command) as me:
@@ -75,10 +78,13 @@ def replay(
     done = _watch(environment, aloud=not json) if wait else _newest(environment)
     with environment.reading() as connection:
         gap = find_gap(connection)
+        paused = remind_of_releases(connection)
     if json:
-        print_json(asdict(done) | {"gap": gap and asdict(gap)})
+        print_json(asdict(done) | {"gap": gap and asdict(gap), "releases_paused": bool(paused)})
     elif done.state is ReplayState.FINISHED:
         _print_outcome(done, gap)
+        for line in paused:
+            print_line(line)
     if done.state is ReplayState.FINISHED and not (done.is_complete and done.not_taken == done.withheld == 0):
         raise typer.Exit(FAILED)
 

@@ -148,7 +148,8 @@ def _print_status(subject: str, history: History) -> None:
         next_steps = _NEXT_CARD_STEPS if history.is_card else _NEXT_STEPS
         reasons = (history.explain_wait(status.why), next_steps.get(status.why or ""))
         if delay := _delay(history):
-            reasons = (explain_delay(delay), "see `holdfast releases status`")
+            listing = "proposal list" if delay.cause == "refund_proposal" else "releases status"
+            reasons = (explain_delay(delay), f"see `holdfast {listing}`")
         if status.why == "bank" and history.payout_whereabouts:
             reasons = (None, None)
         cause = history.deferred or ": ".join(filter(None, reasons))
@@ -156,7 +157,7 @@ def _print_status(subject: str, history: History) -> None:
         print_line(f"{subject} is {status.state}" + (f"; {waits}: {cause}" if cause else ""))
     for whereabouts in history.payout_whereabouts:
         print_line(f"its transfer {explain_place(whereabouts)}")
-    for refund in history.explain_refunds():
+    for refund in (*history.explain_proposals(), *history.explain_refunds()):
         print_line(refund)
     for delivery in history.explain_deliveries(moment):
         print_line(delivery)

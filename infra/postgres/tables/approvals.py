@@ -148,6 +148,12 @@ proposals = Table(
         "proposal_id",
         postgresql_where=text("state IN ('given', 'proposed', 'approved')"),
     ),
+    # Each release looks up its order's proposals, through the view `refund_proposals`.
+    Index(
+        "proposals_refunds_idx",
+        text("(effect #>> '{0,details,order}')"),
+        postgresql_where=text("command IN ('refund request', 'dispute resolve', 'recover adopt refund')"),
+    ),
 )
 
 # Who paused payouts or releases and why, also while they were already paused.

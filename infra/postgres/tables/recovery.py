@@ -151,7 +151,7 @@ api_check = Table(
     CheckConstraint("only_one", name="only_one"),
 )
 
-# Operators' pauses of releases, open and past; '*' pauses all shops. The view `interruptions` adds `outages`.
+# Pauses of releases, open and past; '*' pauses all shops. The view `interruptions` adds `outages`.
 release_pauses = Table(
     "release_pauses",
     metadata,
@@ -161,6 +161,8 @@ release_pauses = Table(
     Column("reason", Text, nullable=False),
     moment("resumed_at", nullable=True),
     moment("waits_until", nullable=True),
+    # When it was last found during this pause that no replay can repeat a data loss.
+    moment("data_loss_at", nullable=True),
     CheckConstraint(
         "(resumed_at IS NULL) = (waits_until IS NULL)"
         " AND paused_at <= resumed_at AND resumed_at <= waits_until",

@@ -65,7 +65,8 @@ def test_python_and_sql_release_the_same_holds(
 _EVERY_CASE = """
     SELECT (SELECT {rule}) AS judged, (SELECT {audited}) AS audited
     FROM (VALUES ('announced'), ('bank')) AS s(funding),
-         (SELECT *, '' AS shop_id, now() AS release_at FROM (
+         (SELECT *, '' AS shop_id, '' AS order_id, '' AS seller_id, 1 AS day_seconds,
+                 now() AS release_at FROM (
               VALUES (NULL, 'held', NULL), ('announced', 'held', false), ('bank', 'held', NULL),
                      ('announced', 'held', true), (NULL, 'frozen', NULL), (NULL, 'released', NULL)
          ) AS h(funding, state, awaits_room), (

@@ -44,7 +44,7 @@ from workers.escrow.disputes.operator_decisions import (
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
-from workers.escrow.holds.resume import resume_orders
+from workers.escrow.holds.resume import resume_orders, wake_due_holds
 from workers.escrow.notices.decisions import decide_cases
 from workers.escrow.notices.store import find_notices
 from workers.ordering.lost_decision_store import (
@@ -135,7 +135,16 @@ def adopt_refund(work: UnitOfWork, lost: LostRefund) -> bool:
     if refund.currency != lost.currency:
         raise CommandFailed(f"order {lost.order_id} is in {refund.currency}; the bank has {lost.currency}")
     mark_imported(work.connection, lost.refund_key)
+    # A proposal may have held the rest.
+    orders = store.lock_orders(work.connection, [(lost.shop_id, lost.order_id)])
+    wake_due_holds(work, [order.payment_id for order in orders.values()])
     return True
+
+
+def lock_shares(connection: Connection, shop_id: ShopId, order_id: OrderId) -> None:
+    """Lock an order and its holds, so that a release either precedes a proposal's preview or sees it."""
+    orders = store.lock_orders(connection, [(shop_id, order_id)], exclusive=True)
+    store.lock_holds_of(connection, [order.payment_id for order in orders.values()])
 
 
 class _DecisionForShop(Command):
@@ -202,6 +211,8 @@ class _RefundingDecision(_DecisionForShop):
             resume_orders(work, [order.payment_id])
         else:
             _require_kept_as_shown(context, decision, kept_minor)
+            # Its proposal has held the rest.
+            wake_due_holds(work, [order.payment_id])
         details = {
             "order": decision.order_id,
             "refund_key": key if decision.parts else None,
@@ -289,6 +300,10 @@ class ResolveDispute(_RefundingDecision):
         opened = store.find_opening(connection, self.shop, self.dispute)
         return None if opened is None else find_order_currency(connection, self.shop, opened.order_id)
 
+    def lock_for_proposal(self, connection: Connection) -> None:
+        for dispute in store.lock_disputes(connection, [(self.shop, self.dispute)]).values():
+            lock_shares(connection, self.shop, dispute.order_id)
+
     def execute(self, context: Context) -> Result:
         work = context.work
         shop = self.shop
@@ -364,6 +379,9 @@ class RequestRefund(_RefundingDecision):
 
     def find_currency(self, connection: Connection) -> str | None:
         return find_order_currency(connection, self.shop, self.order)
+
+    def lock_for_proposal(self, connection: Connection) -> None:
+        lock_shares(connection, self.shop, self.order)
 
     def execute(self, context: Context) -> Result:
         connection = context.work.connection

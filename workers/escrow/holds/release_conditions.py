@@ -16,6 +16,7 @@ A hold is released when all of these are true:
 5. The order is not charged back, and no unresolved bank debit may concern it.
 6. Without a credit, the shop stays within its exposure limit (`exposure_store`).
 7. No outage or pause delays it: its shop could object, and has had time to retry (`escrow.interruptions`).
+   Nor does a proposal to refund it, which operators have had time to repeat (`interruptions.proposal_store`).
 8. If relays check the HTTP API, they have decided whether it was down when the hold came due. That takes a
    second, or ten if it is down (`interruptions.api_decisions`).
 
@@ -46,7 +47,7 @@ class Hold(Struct, frozen=True, gc=False):
     `awaits_debit` is true while an unresolved bank debit may concern the hold's order. `allowed_at` is the
     later of its last resolution and its order's credit. `was_blocked` is true if the last attempt to
     release it found condition 4, 5 or 6 unmet. `delayed_until` is the end of the wait after an
-    interruption in which it came due, and `is_paused` is true while that interruption lasts.
+    interruption in which it came due, or for a proposal to refund it. `is_paused` is true during a pause.
     """
 
     hold_id: UUID

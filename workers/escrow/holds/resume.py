@@ -48,6 +48,17 @@ def resume_orders(work: UnitOfWork, payment_ids: Sequence[UUID]) -> set[UUID]:
     """
     if not payment_ids:
         return set()
+    unbacked = wake_due_holds(work, payment_ids)
+    work.command_for_each(
+        PAYOUT_BANK,
+        store.find_waiting_refunds(work.connection, payment_ids),
+        lambda ids: SubmitRefund(refund_keys=ids),
+    )
+    return unbacked
+
+
+def wake_due_holds(work: UnitOfWork, payment_ids: Sequence[UUID]) -> set[UUID]:
+    """Enqueue these payments' due releases; return the payments that were released without a credit."""
     found = store.find_due_of_payments(work.connection, payment_ids, due_by=work.now + _WAKE_WINDOW)
     due = [hold for hold in found if not hold.is_released]
     soon = [hold for hold in due if hold.release_at > work.now and not hold.must_start_period]
@@ -58,9 +69,4 @@ def resume_orders(work: UnitOfWork, payment_ids: Sequence[UUID]) -> set[UUID]:
     )
     if soon:
         set_timer(work, [hold.hold_id for hold in soon], at=soon[-1].release_at)
-    work.command_for_each(
-        PAYOUT_BANK,
-        store.find_waiting_refunds(work.connection, payment_ids),
-        lambda ids: SubmitRefund(refund_keys=ids),
-    )
     return {hold.payment_id for hold in found if hold.is_released}

@@ -18,7 +18,7 @@ class PauseReleases(Command):
     """
     Stop releasing holds while a shop cannot send disputes, for one shop or for all.
 
-    Use it for what Holdfast cannot see: the shop's own outage, a revoked key, a failed proxy or a stopped
+    Use it for what Holdfast cannot see: the shop's own outage, an expired key, a failed proxy or a stopped
     `api`. Orders, disputes, refunds and payouts continue.
     """
 

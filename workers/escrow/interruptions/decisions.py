@@ -16,6 +16,8 @@ _LONG_DELAY_SECONDS: Final = 900
 _MANY_OUTAGES: Final = 5
 
 Cause = Literal["outage", "pause"]
+# Why a hold is due after its `release_at`.
+DelayCause = Cause | Literal["refund_proposal"]
 
 
 @dataclass(frozen=True, slots=True)

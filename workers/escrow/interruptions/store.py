@@ -13,11 +13,16 @@ from infra.postgres.tables import release_pauses
 from infra.settings import DAY_SECONDS
 from ledger.ids import ShopId
 from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption, OutageDelay, end_of_wait
+from workers.escrow.interruptions.proposal_store import proposal_wait_sql
 
 # For a row `i` of `interruptions`. One that ended while the clock was far ahead would otherwise stop releases
 # until that date.
 _IS_PLAUSIBLE: Final = "coalesce(i.ended_at < statement_timestamp() + interval '1 day', true)"
 _IS_IN_FORCE: Final = f"i.waits_until > statement_timestamp() AND {_IS_PLAUSIBLE}"
+# A pause of all shops, or the wait after it, delays even the holds that were due in a data loss.
+DELAYS_ALL_HOLDS_SQL: Final = f"""EXISTS (
+    SELECT FROM interruptions AS i
+    WHERE i.cause = 'pause' AND i.shop_id = '{ALL_SHOPS}' AND i.due_from = '-infinity' AND {_IS_IN_FORCE})"""
 # The `OutageDelay` in force, if any. It looks back 30 days at most.
 OUTAGE_DELAY_SQL: Final = f"""
     WITH recent AS (
@@ -34,25 +39,30 @@ def due_at_sql(hold: str) -> str:
     """
     SQL for when a hold is due: `release_at`, or the end of the wait that this falls in; infinity if paused.
 
-    Overlapping interruptions count as one, since a retry may meet the next. The first branch is evaluated
-    without a query per hold.
+    Overlapping waits count as one, since a retry may meet the next interruption. The first branch costs a
+    hold only the index lookup of its order's proposals.
     """
+    proposal_wait = proposal_wait_sql(hold)
     return f"""CASE
-        WHEN {hold}.release_at >= (
-            SELECT coalesce(max(waits_until), '-infinity') FROM interruptions WHERE waits_until > '-infinity')
+        WHEN {hold}.release_at >= greatest({proposal_wait}, '-infinity', (
+            SELECT max(waits_until) FROM interruptions WHERE waits_until > '-infinity'))
         THEN {hold}.release_at
         ELSE coalesce((
             SELECT upper(span) FROM (
-                SELECT unnest(range_agg(tstzrange(i.due_from, i.waits_until))) AS span FROM interruptions AS i
-                WHERE i.waits_until > {hold}.release_at AND i.shop_id IN ('{ALL_SHOPS}', {hold}.shop_id)
-                  AND {_IS_PLAUSIBLE}) AS merged
+                SELECT unnest(range_agg(wait)) AS span FROM (
+                    SELECT tstzrange(i.due_from, i.waits_until) FROM interruptions AS i
+                    WHERE i.waits_until > {hold}.release_at AND i.shop_id IN ('{ALL_SHOPS}', {hold}.shop_id)
+                      AND {_IS_PLAUSIBLE}
+                    UNION ALL
+                    SELECT tstzrange({hold}.release_at, greatest({hold}.release_at, {proposal_wait}))
+                ) AS waits (wait)) AS merged
             WHERE span @> {hold}.release_at), {hold}.release_at) END"""
 
 
 def cause_sql(hold: str, due_at: str) -> str:
-    """SQL for the cause of the interruption that delays a hold until `due_at`; null if none does."""
+    """SQL for the `DelayCause` that delays a hold until `due_at`; null if nothing does."""
     return f"""CASE WHEN {due_at} > {hold}.release_at THEN (
-        SELECT max(i.cause) FROM interruptions AS i
+        SELECT coalesce(max(i.cause), 'refund_proposal') FROM interruptions AS i
         WHERE i.waits_until = {due_at} AND i.shop_id IN ('{ALL_SHOPS}', {hold}.shop_id)) END"""
 
 
@@ -126,6 +136,18 @@ def pause_releases(connection: Connection, shop_id: ShopId | None, *, by: str, w
     """Pause the releases of one shop or of all, with an operator's login; False if already paused."""
     values = {"shop": shop_id, "by": by, "why": why}
     return bool(call(connection, text("SELECT pause_releases(:shop, :by, :why)"), values))
+
+
+def pause_for_data_loss(connection: Connection, *, why: str) -> None:
+    """Pause all releases in Holdfast's own name, or extend the open pause, to holds of any due time."""
+    connection.execute(
+        text(f"""
+            INSERT INTO release_pauses (shop_id, paused_at, paused_by, reason, data_loss_at)
+            VALUES ('{ALL_SHOPS}', clock_timestamp(), 'holdfast', :why, clock_timestamp())
+            ON CONFLICT (shop_id) WHERE resumed_at IS NULL DO UPDATE SET data_loss_at = excluded.data_loss_at
+        """),
+        {"why": why},
+    )
 
 
 def is_paused(connection: Connection, shop_id: ShopId | None) -> bool:

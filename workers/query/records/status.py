@@ -46,7 +46,8 @@ from ledger.waiting import (
     why_withdrawal_waits,
 )
 from workers.escrow.holds.release_conditions_store import is_backed_sql, period_start_sql
-from workers.escrow.interruptions.decisions import Cause
+from workers.escrow.interruptions.decisions import Cause, DelayCause
+from workers.escrow.interruptions.proposal_store import open_proposal_sql
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
 from workers.payout.gate.decisions import UNSENT, GateReason, GateVerdict, TransferStage
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
@@ -110,10 +111,15 @@ class ShownWithdrawal(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Delay:
-    """An interruption keeps a hold past its `release_at`; `until` is None while releases are paused."""
+    """What keeps a hold past its `release_at`; `until` is None while that pause or proposal is open."""
 
-    cause: Cause
+    cause: DelayCause
     until: datetime | None
+
+    @property
+    def cause_for_shops(self) -> Cause:
+        """Shops' code knows two causes, and a proposal is operators' pause of one share."""
+        return "pause" if self.cause == "refund_proposal" else self.cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +148,8 @@ class HoldStatus:
     delivery: AwaitedDelivery | None = None
     # Read only for operators.
     freezes: Sequence[Freeze] = ()
+    # The open proposal to refund that keeps it from being released.
+    proposal_id: int | None = None
 
     @property
     def awaits_delivery(self) -> bool:
@@ -371,6 +379,7 @@ def _find_holds(
                    h.release_at, due.at <= clock_timestamp() AS is_due,
                    {cause_sql("h", "due.at")} AS delayed_by, nullif(due.at, 'infinity') AS delayed_until,
                    h.release_at <= clock_timestamp() AS is_period_over,
+                   CASE WHEN {is_open_hold_sql("h")} THEN {open_proposal_sql("h")} END AS proposal_id,
                    h.awaits_room IS NOT TRUE AND NOT {awaits_delivery_sql("h")}
                        AND due.at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue,
                    coalesce(r.waits, false) AS refund_waits,
@@ -447,6 +456,7 @@ def _order_status(
             delay=_delay(row),
             delivery=_awaited_delivery(row),
             freezes=freezes.get(row.hold_id, ()),
+            proposal_id=row.proposal_id,
         )
         for row in rows
     )
@@ -475,9 +485,12 @@ def _delay(hold: Row[Any]) -> Delay | None:
         return None
     if hold.lacks_required_delivery:
         return None
-    # An open pause may end long before the period does.
-    is_certain = hold.delayed_until is not None or hold.is_period_over
-    return Delay(hold.delayed_by, hold.delayed_until) if is_certain else None
+    if hold.delayed_until is not None and hold.proposal_id is None:
+        return Delay(hold.delayed_by, hold.delayed_until)
+    # An open pause or proposal may end long before the period does.
+    if not hold.is_period_over:
+        return None
+    return Delay(hold.delayed_by if hold.delayed_until is None else "refund_proposal", None)
 
 
 _WITHDRAWAL: Final = """

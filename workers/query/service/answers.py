@@ -404,7 +404,7 @@ def _report_order(
                     release_at=hold.release_at,
                     why=hold.why.value if hold.why is not None else None,
                     awaits_delivery=hold.awaits_delivery or None,
-                    delayed_by=hold.delay.cause if hold.delay else None,
+                    delayed_by=hold.delay.cause_for_shops if hold.delay else None,
                     delayed_until=hold.delay.until if hold.delay else None,
                 )
                 for hold in status.holds

@@ -96,8 +96,9 @@ def explain_frozen_hold(freezes: Iterable[Freeze], why: Why | None, *, is_card: 
 
 def explain_delay(delay: Delay) -> str:
     if delay.until is None:
-        return "releases are paused"
-    cause = "an outage" if delay.cause == "outage" else "a pause"
+        return "a refund is proposed" if delay.cause == "refund_proposal" else "releases are paused"
+    causes = {"outage": "an outage", "pause": "a pause", "refund_proposal": "a failed proposal to refund"}
+    cause = causes[delay.cause]
     return f"{cause} delays its release until {moment(delay.until)} UTC"
 
 
@@ -199,6 +200,15 @@ class History:
         else:
             subject = f"the shares of {', '.join(sellers)} are"
         return f"{subject} frozen because {explain_freezes(self.freezes.values())}"
+
+    def explain_proposals(self) -> list[str]:
+        """Describe each share that an open proposal to refund holds."""
+        holds = self.status.holds if isinstance(self.status, OrderStatus) else ()
+        return [
+            f"proposal {hold.proposal_id} to refund holds the share of {hold.seller_id} until it is decided"
+            for hold in holds
+            if hold.proposal_id is not None
+        ]
 
     def explain_wait(self, why: str | None) -> str | None:
         """Return a reason for waiting in words; None for a freeze, which `explain_frozen` has."""

@@ -38,6 +38,7 @@ from workers.messages import ReleaseHold
 from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import wake_earlier_withdrawals
 from workers.recovery.decisions import WAIT_FOR_MONEY
+from workers.recovery.release_pauses import pause_for_incomplete_replay
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
 from workers.recovery.replay.decisions import FindingKind, ReplayVerification, UnreproducedEvent
@@ -139,11 +140,7 @@ class _Replaying:
             oldest = None
         if reader is None or oldest is None:
             log.error("replay_has_nothing_kept", since=replay.since.isoformat())
-            self._lease.write(
-                lambda connection: store.begin_replay(
-                    connection, replay.replay_id, first_offset=0, last_offset=-1, is_complete=False
-                )
-            )
+            self._record_extent(first=0, last=-1, is_complete=False)
             self._finish()
             return False
         last = reader.find_end() - 1
@@ -155,11 +152,7 @@ class _Replaying:
             log.error("replay_may_have_gap", since=gap.since.isoformat(), until=gap.until.isoformat())
         complete = gap is None and extent.reaches_back(oldest, margin, last)
         first = extent.find_left_behind(oldest, margin, self._go_on)
-        self._lease.write(
-            lambda connection: store.begin_replay(
-                connection, replay.replay_id, first_offset=first, last_offset=last, is_complete=complete
-            )
-        )
+        self._record_extent(first=first, last=last, is_complete=complete)
         log.warning(
             "replay_begins",
             since=replay.since.isoformat(),
@@ -168,6 +161,19 @@ class _Replaying:
             asked_by=replay.asked_by,
         )
         return True
+
+    def _record_extent(self, *, first: int, last: int, is_complete: bool) -> None:
+        """If events may be missing, pause releases at once: the replay itself would release their holds."""
+        replay_id = self._replay.replay_id
+
+        def record(connection: Connection) -> None:
+            store.begin_replay(
+                connection, replay_id, first_offset=first, last_offset=last, is_complete=is_complete
+            )
+            if not is_complete:
+                pause_for_incomplete_replay(connection, replay_id)
+
+        self._lease.write(record)
 
     def _extent(self, reader: KeptReader) -> Extent:
         return Extent(self._process.engine, reader, self._replay.since)
@@ -514,6 +520,8 @@ class _Replaying:
                 store.advance_replay(connection, replay_id, ReplayProgress(not_taken=findings))
             store.finish_replay(connection, self._replay.replay_id)
             done = store.find_replay(connection, self._replay.replay_id)
+            if not done.is_complete:
+                pause_for_incomplete_replay(connection, replay_id)
             end_loss(connection, done)
             # Data may have been lost again meanwhile, and held requests must not slip between two replays.
             if self._process.settings.replay_by_itself:

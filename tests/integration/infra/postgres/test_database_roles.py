@@ -95,6 +95,7 @@ def test_grants_list_exactly_the_existing_tables_and_views() -> None:
         "open_data_losses",
         "bank_reach",
         "interruptions",
+        "refund_proposals",
         "credit_owners",
         "cash_lines",
     }
@@ -103,7 +104,6 @@ def test_grants_list_exactly_the_existing_tables_and_views() -> None:
     assert listed == {*metadata.tables, "alembic_version", *views}
     only_operators = {
         "operator_actions",
-        "release_pauses",
         "shop_payouts",
         "seller_payouts",
         "entries",

@@ -26,6 +26,7 @@ from infra.settings import Settings
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
+from workers.escrow.interruptions.store import is_paused
 from workers.ordering.replay_store import find_all_processed_until, find_release_limit
 from workers.recovery.replay import extent as replay_extent
 from workers.recovery.replay import store as replays
@@ -190,7 +191,7 @@ def site(database_url: str, make_vhost: Any, monkeypatch: pytest.MonkeyPatch) ->
     finally:
         publisher.close()
         with engine.begin() as connection:
-            for table in ("replays", "forgotten", "queue_progress", "probe_reports"):
+            for table in ("replays", "forgotten", "queue_progress", "probe_reports", "release_pauses"):
                 connection.execute(text(f"DELETE FROM {table}"))
         engine.dispose()
 
@@ -266,6 +267,23 @@ def test_replay_is_incomplete_if_its_first_message_has_expired(site):
     assert replay_next(site.process, threading.Event())
     with site.engine.connect() as connection:
         assert not replays.find_newest_replay(connection).is_complete
+        assert is_paused(connection, None)
+
+
+def test_replay_pauses_releases_before_it_publishes_if_the_stream_is_too_short(site):
+    site.publish()
+    request_replay(site)
+    stopping = threading.Event()
+    replaying = threading.Thread(target=replay_next, args=(site.process, stopping))
+    replaying.start()
+    try:
+        wait_until(lambda: site._count() == 2, timeout_s=90)
+    finally:
+        stopping.set()
+        replaying.join(30)
+    with site.engine.connect() as connection:
+        assert replays.find_newest_replay(connection).finished_at is None
+        assert is_paused(connection, None)
 
 
 def test_messages_recorded_as_unreadable_or_forged_are_not_replayed_forever(site: Site) -> None:

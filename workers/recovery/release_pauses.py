@@ -1,0 +1,26 @@
+"""
+Pause releases when no replay can repeat all that a data loss has taken.
+
+A restore loses the dispute of an order of 100.00, and the broker is empty. Released now, the seller would
+have the money before the shop resends that dispute. So every unreleased hold waits for `releases resume`,
+even one that the lost database had released. `recover resume` does not end the pause: it comes later, because
+lost withdrawals need those releases first.
+"""
+
+from typing import Final
+
+from sqlalchemy import Connection
+
+from workers.escrow.interruptions.reminders import remind_of_pause
+from workers.escrow.interruptions.store import pause_for_data_loss
+
+_UNTIL: Final = "shops have resent their events"
+
+
+def pause_for_incomplete_replay(connection: Connection, replay_id: int) -> None:
+    pause_for_data_loss(connection, why=f"replay {replay_id} may lack disputes and refunds")
+
+
+def remind_of_releases(connection: Connection) -> list[str]:
+    """Return a line for a recovery command's output if all shops' releases are paused."""
+    return remind_of_pause(connection, None, until=_UNTIL)
