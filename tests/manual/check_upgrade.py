@@ -57,6 +57,8 @@ TODAY = datetime.now(UTC).date()
 WEB = ("api", "sellers", "console", "webhooks", "exporter")
 WORKERS = ("approvals", "payment", "bank-events", "escrow", "payout", "query", *WEB, "bank", "relay")
 SCOPES = "--scope orders --scope sellers"
+# With the terms that `shop add` gave until 0.12.0.
+CREATE_SHOP = "shop create --terms-only --period-starts payment --no-accept-overpayments --unpaid-days 0"
 SHOP_IBAN = "NL91ABNA0417164300"
 CHECK_LOGINS = """
 import sys, sqlalchemy
@@ -343,7 +345,7 @@ def refunds(euros):
     return [{"seller_id": "s-1", "amount": euros * 100}]
 
 
-def set_up(site):
+def set_up(site, version):
     """Install by the old release's page, and return the shop."""
     servers = site.servers
     key = outsider.Ed25519Key()
@@ -358,10 +360,11 @@ def set_up(site):
     for units in ("units", "loaded"):
         shutil.copytree(site.folder / "deploy/systemd", site.folder / units, dirs_exist_ok=True)
     site.start(*WORKERS)
+    create_shop = CREATE_SHOP if version == PREVIOUS_RELEASE else "shop add"
     for command in (
         f"bank key add hausbank --ed25519 {printed.partition('--ed25519')[2].split()[0]}",
         f"bank account add hausbank {iso_files.OURS} --currency EUR --purpose clients",
-        "shop add acme --protection-days 3 --fee-bps 1000 --reference-prefix ACME",
+        f"{create_shop} acme --protection-days 3 --fee-bps 1000 --reference-prefix ACME",
         f"shop key add acme {SCOPES} --ed25519 {key.public}",
         "provider add cards --shop acme --format generic",
     ):
@@ -563,7 +566,7 @@ def site(version, tmp_path_factory):
 
 @pytest.mark.parametrize("version", OLD_RELEASES)
 def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site, version):
-    with closing(set_up(site)) as shop:
+    with closing(set_up(site, version)) as shop:
         proposals = leave_proposals_and_payments(site, shop)
         leave_payment_in_connector(site, shop)
         leave_messages_and_files(site, shop)

@@ -116,6 +116,7 @@ for name in ada ben cleo; do ssh-keygen -q -t ed25519 -N '' -f {SSH_KEYS}/$name;
 # As the manual of 0.13.0 says, whose script installs no Python.
 _INSTALL_PYTHON_3_14 = """
 micromamba create --quiet --yes --prefix /opt/python-3.14 --channel conda-forge python=3.14
+ln -sf /etc/ssl/certs/ca-certificates.crt /opt/python-3.14/ssl/cert.pem
 ln -s /opt/python-3.14/bin/python3.14 /usr/local/bin/
 """
 # as-operator NAME COMMAND...: logs in with that operator's key, and runs the command.
