@@ -12,11 +12,13 @@ from holdfast.cli.output import silence_logs
 _OWN_PACKAGES: Final = frozenset({"accounting", "banks", "holdfast", "infra", "ledger", "schemas", "workers"})
 # These run until they are stopped, so they load their code before an upgrade can replace it.
 _SERVICES: Final = frozenset({"console", "demo", "run", "up", "worker"})
+# Its checks have a time limit, and would blame a server for the time that their imports take.
+_TIMED_COMMAND: Final = "doctor"
 
 
 def import_lazily(command: str) -> None:
-    """Apply to the rest of this process, unless its top-level `command` starts a service."""
-    if command not in _SERVICES:
+    """Apply to the rest of this process, unless its top-level `command` starts a service or is timed."""
+    if command not in _SERVICES and command != _TIMED_COMMAND:
         sys.set_lazy_imports_filter(_may_be_lazy)
         sys.set_lazy_imports("all")
 

@@ -199,8 +199,8 @@ def test_command_imports_only_what_it_uses():
     assert "sqlalchemy" not in imported
 
 
-@pytest.mark.parametrize("command", ["worker", "run", "console"])
-def test_services_import_eagerly(command):
+@pytest.mark.parametrize("command", ["worker", "run", "console", "doctor"])
+def test_services_and_timed_checks_import_eagerly(command):
     assert _run_after_command([command, "--help"], "print(sys.get_lazy_imports())").stdout.endswith(
         "normal\n"
     )
