@@ -8,6 +8,7 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
+from accounting.actions.stops import ALL_SHOPS, EndsStop, PauseKind, Stop
 from workers.escrow.holds.resume import wake_paused
 from workers.escrow.interruptions import store
 
@@ -40,11 +41,11 @@ class PauseReleases(Command):
         return Result(
             {"shop": self.shop, "was_paused": not is_new},
             f"releases of {self.shop or EVERY_SHOP} are paused"
-            + ("" if is_new else " already; nothing is changed"),
+            + ("" if is_new else " already; your reason is added"),
         )
 
 
-class ResumeReleases(Command):
+class ResumeReleases(EndsStop):
     """
     Resume releases, after a wait in which the shop's delayed disputes can arrive.
 
@@ -62,6 +63,11 @@ class ResumeReleases(Command):
 
     shop: fields.OptionalShopOption = None
     why: fields.RequiredWhyOption
+
+    @property
+    def stop(self) -> Stop:
+        pauses = {(PauseKind.RELEASES, self.shop or ALL_SHOPS), (PauseKind.RELEASES, ALL_SHOPS)}
+        return Stop(self.shop or EVERY_SHOP, {"releases_resumed": "resumed releases"}, pauses)
 
     def execute(self, context: Context) -> Result:
         work = context.work

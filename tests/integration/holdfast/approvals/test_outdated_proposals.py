@@ -36,6 +36,11 @@ STOPS = {
         "payouts resume --shop {shop}",
         "SELECT FROM payout_pauses WHERE shop_id = :shop",
     ),
+    "releases": Stop(
+        "releases pause --shop {shop}",
+        "releases resume --shop {shop}",
+        "SELECT FROM release_pauses WHERE shop_id = :shop AND resumed_at IS NULL",
+    ),
     "freeze": Stop(
         "seller freeze {shop} {seller} --reason review",
         "seller unfreeze {shop} {seller}",

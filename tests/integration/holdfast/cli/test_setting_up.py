@@ -216,13 +216,14 @@ def test_shop_update_changes_only_the_given_terms_and_is_logged(registered: Hold
     ]
 
 
-def test_suspending_and_resuming_a_shop_are_each_logged_once(registered: Holdfast, engine: Engine) -> None:
+def test_each_suspension_of_a_shop_is_logged_even_a_repeat(registered: Holdfast, engine: Engine) -> None:
     registered("shop", "create", *PLAIN, "pausing", *prefixed("PAUSING"))
     for command in ("suspend", "suspend", "resume"):
         assert registered("shop", command, "pausing", "--operator", "bo", "--why", "x").exit_code == 0
     assert actions(engine, "pausing")[2:] == [
         ("bo", "shop_suspended", "x"),
         ("bo", "releases_paused", "suspended: x"),
+        ("bo", "shop_suspended", "x"),
         ("bo", "shop_resumed", "x"),
     ]
 

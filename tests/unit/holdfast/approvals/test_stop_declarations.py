@@ -13,7 +13,6 @@ NAME_WHAT_THEY_END = {
     "withdrawal approve",
     "withdrawal approve-batch",
 }
-NOT_YET_DECLARED = {"releases resume"}
 END_NO_STOP = {
     "actions accept", "bank account add", "bank account assign", "bank account end",
     "bank account instructions", "bank account payouts", "bank account quiet", "bank files add",
@@ -41,7 +40,7 @@ def test_each_queued_command_derives_from_ends_stop_or_is_listed():
         for name, kind in all_commands().items()
         if kind.policy.is_queued and not issubclass(kind, Disclosure | EndsStop)
     }
-    assert undeclared == NAME_WHAT_THEY_END | NOT_YET_DECLARED | END_NO_STOP, (
+    assert undeclared == NAME_WHAT_THEY_END | END_NO_STOP, (
         "a command that ends or loosens a pause, freeze, suspension or limit must derive from `EndsStop`;"
         " list any other here"
     )
