@@ -15,12 +15,17 @@ from tests.workflow_support.shops import start_periods_at_delivery
 REASONS = {"A-2": "frozen.card_refund", "A-4": "frozen.card_dispute"}
 
 
-@pytest.fixture(scope="module")
-def shop(office):
-    """A-1 is released and partly charged back. The others await their settlement, and A-4 its delivery."""
+def _a_shop(office):
     shop = CardShop(office.harness, currency="EUR", fee_bps=1_000)
     office.harness.execute("UPDATE shops SET page_name = 'Acme' WHERE shop_id = :shop", shop=shop.id)
     enable_page(office.harness, shop.id)
+    return shop
+
+
+@pytest.fixture(scope="module")
+def shop(office):
+    """A-1 is released and partly charged back. The others await their settlement, and A-4 its delivery."""
+    shop = _a_shop(office)
     released = shop.order(100_00, order_id="A-1")
     shop.settle(line("payment", released))
     shop.release(released)
@@ -56,12 +61,13 @@ def test_seller_page_excludes_frozen_money_from_the_amount_the_seller_will_get(o
     inspect(tab, "seller-frozen-orders")
 
 
-def test_seller_page_names_the_released_order_whose_card_refund_is_held_back(open_tab, url, shop):
-    order = shop.order(splits={"s-2": 100_00}, order_id="B-1")
+def test_seller_page_names_the_released_order_whose_card_refund_is_held_back(open_tab, url, office):
+    shop = _a_shop(office)
+    order = shop.order(100_00, order_id="B-1")
     shop.settle(line("payment", order))
     shop.release(order)
     shop.notify(order, "re_2", "refund refunded", 40_00)
-    tab = open_tab(url, path=f"/#{add_link(shop.harness, shop.id, 's-2')}")
+    tab = open_tab(url, path=f"/#{add_link(shop.harness, shop.id, 's-1')}")
     row = tab.get_by_role("listitem").filter(has_text=CATALOGUES["en"]["balance.expected_loss"])
     expect(row).to_contain_text(re.compile("Orders: B-1.*€36.00"))
     inspect(tab, "seller-expected-loss")

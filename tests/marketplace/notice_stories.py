@@ -3,7 +3,7 @@
 from tests.marketplace import after_sale, paying
 from tests.marketplace.cases import Case
 from tests.marketplace.clock import days
-from tests.marketplace.promises import Promise, require
+from tests.marketplace.promises import Promise, money, require
 
 NOTICE_STORIES = []
 
@@ -127,6 +127,35 @@ async def has_a_refunded_item_charged_back(order, a, _b):
     is_declared = await after_sale.refund_if_possible(order, a, a.price)
     require(not is_declared, Promise.SHOP, "a refund was accepted after the release", order)
     await after_sale.charge_back_a_refunded_item(order, a, a.price)
+
+
+async def _sell_and_return(order, case, state):
+    """Announce a case after the release, and check that its seller cannot withdraw what it will take."""
+    await order.sell()
+    await case.pass_on(case.webhook(state))
+    balance = await case.item.seller.balance()
+    # A payout that was accepted earlier may have taken the money.
+    due = min(balance["available"], case.item.less_commission(case.amount) - order.roundings)
+    message = f"{money(balance['held_back'])} is held back for {case.id} of {money(case.amount)}"
+    require(balance["held_back"] >= due, Promise.EVERYONE, message, order)
+
+
+@_story
+async def has_an_item_returned_after_the_release(order, _a, b):
+    case = Case(order, b.price, b)
+    await _sell_and_return(order, case, "refund refunded")
+    await days(2)
+    case.deduct("refund")
+    b.kept -= case.amount
+    b.refunded_late += case.amount
+
+
+@_story
+async def wins_a_dispute_that_began_after_the_release(order, a, _b):
+    case = Case(order, 30_00, a)
+    await _sell_and_return(order, case, "dispute open")
+    await days(2)
+    await case.pass_on(case.webhook("dispute won"))
 
 
 async def _lose_naming_nobody(case):

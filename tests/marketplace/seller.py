@@ -178,13 +178,14 @@ class Seller(Subject):
         )
         if answer.rejection != "insufficient_funds":
             return answer
-        await until(self._has_lost_money, f"a debit or payout that explains `{answer}`", Promise.SHOP)
+        await until(self._has_lost_money, f"a debit, case or payout that explains `{answer}`", Promise.SHOP)
         return None
 
     def _has_lost_money(self):
         runs = self.shop.books.find("withdrawal.accepted", "withdrawal.pending", seller_id=self.id)
         debits = self.shop.books.find("seller.debited", seller_id=self.id)
-        return debits or any("schedule_id" in run.data for run in runs)
+        is_held_back = any(case.notices for order, _ in self.items for case in order.cases)
+        return debits or is_held_back or any("schedule_id" in run.data for run in runs)
 
     def new_order(self, price, *, is_card=False):
         """Return an order that belongs to this seller's story."""
