@@ -2555,6 +2555,12 @@ CREATE TABLE public.pending_messages (
     due_at timestamp with time zone NOT NULL
 );
 
+CREATE TABLE public.platform_losses (
+    shop_id text NOT NULL,
+    currency text NOT NULL,
+    bookings bigint NOT NULL
+);
+
 CREATE TABLE public.probe_reports (
     queue text NOT NULL,
     consumer_id uuid NOT NULL,
@@ -3156,6 +3162,7 @@ CREATE TABLE public.transfers (
     difference_borne_by text,
     cancel_reason text,
     names_compared_at timestamp with time zone,
+    losses_checked bigint,
     CONSTRAINT transfers_state_check CHECK ((state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text, 'settled'::text, 'failed'::text, 'returned'::text])))
 );
 
@@ -3190,7 +3197,7 @@ CREATE VIEW public.transfer_gate AS
     evaluated.reason,
         CASE
             WHEN (evaluated.reason IS NULL) THEN 'send'::text
-            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text, 'chargeback_check'::text])) THEN 'wait'::text
+            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text, 'chargeback_check'::text, 'balance_check'::text])) THEN 'wait'::text
             ELSE 'cancel'::text
         END AS verdict
    FROM ( SELECT 'withdrawal'::text AS kind,
@@ -3356,6 +3363,9 @@ CREATE VIEW public.transfer_gate AS
                 CASE
                     WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
+                    WHEN ((place.stage = ANY (ARRAY['connector'::text, 'file'::text])) AND (COALESCE(t.losses_checked, (0)::bigint) < ( SELECT platform_losses.bookings
+                       FROM public.platform_losses
+                      WHERE ((platform_losses.shop_id = p.shop_id) AND (platform_losses.currency = p.currency))))) THEN 'balance_check'::text
                     WHEN ((EXISTS ( SELECT
                        FROM public.payout_pauses
                       WHERE (payout_pauses.shop_id = ANY (ARRAY['*'::text, p.shop_id])))) OR (EXISTS ( SELECT
@@ -4020,6 +4030,9 @@ ALTER TABLE ONLY public.pending_events
 
 ALTER TABLE ONLY public.pending_messages
     ADD CONSTRAINT pending_messages_pkey PRIMARY KEY (digest);
+
+ALTER TABLE ONLY public.platform_losses
+    ADD CONSTRAINT platform_losses_pkey PRIMARY KEY (shop_id, currency);
 
 ALTER TABLE ONLY public.postings
     ADD CONSTRAINT postings_pkey PRIMARY KEY (posting_id);

@@ -1,8 +1,32 @@
 """Pure rules for how much of a shop's platform balance (fees and clawed-back money) can be paid out."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from ledger.accounts import AccountKind
+from ledger.postings import ACCOUNTS_OF, PostingKind
+
+_A: Final = AccountKind
+_K: Final = PostingKind
+# A posting between two of these leaves `PlatformBalance.cover_minor` as it is.
+_OF_PLATFORM: Final = {_A.FEES, _A.RECOVERED, _A.RECEIVABLE, _A.INCOMING, _A.PROVIDER_RESERVE}
+# A new order costs nothing, and the others are booked only as far as the balance covers them.
+_NO_LOSS: Final = {
+    _K.PAYMENT_RECEIVED,
+    _K.PROVIDER_FEE,
+    _K.REFUND_RECOVERED,
+    _K.SELLER_CREDITED,
+    _K.SELLER_CREDITED_RECOVERED,
+    _K.FEES_PAYOUT_RESERVED,
+    _K.RECOVERED_PAYOUT_RESERVED,
+}
+_LOWERING: Final = {
+    kind
+    for kind, (debit, credit) in ACCOUNTS_OF.items()
+    if debit in {*_OF_PLATFORM, _A.CLEARING} and credit not in _OF_PLATFORM
+}
+# The postings that can make a platform balance negative. A settlement may bring deductions that fit no order.
+LOSS_KINDS: Final = frozenset(_LOWERING - _NO_LOSS | {_K.SETTLEMENT_RECEIVED})
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from psycopg.errors import UniqueViolation
 from sqlalchemy import Connection, Engine, text
 from sqlalchemy.exc import IntegrityError
 
+from accounting.journal.platform_losses import count_losses
 from accounting.journal.postings import record_postings
 from infra.failpoints import failpoint
 from infra.messaging.asked_again import copy_answers
@@ -36,6 +37,7 @@ from infra.postgres.bulk import JoinedInserts
 from infra.postgres.clock import CLOCK_MAX_OFFSET_SECONDS, DatabaseClock
 from infra.postgres.polling import begin_with
 from ledger.ids import ShopId
+from ledger.platform_balance import LOSS_KINDS
 from ledger.postings import Posting
 from schemas.told import OutgoingData
 
@@ -86,6 +88,7 @@ class UnitOfWork:
         self._asked_again: list[tuple[ShopId, str, tuple[UUID, ...]]] = []
         self._commands: list[CommandRow] = []
         self._postings: list[Posting] = []
+        self._with_losses: set[tuple[ShopId, str]] = set()
 
     @property
     def certain_now(self) -> datetime:
@@ -105,6 +108,9 @@ class UnitOfWork:
         self._book_postings(None)
 
     def _book_postings(self, joined: JoinedInserts | None) -> None:
+        self._with_losses.update(
+            (posting.shop_id, posting.currency) for posting in self._postings if posting.kind in LOSS_KINDS
+        )
         record_postings(
             self.connection, self._postings, booked_at=self.now, optimistic=self.optimistic, joined=joined
         )
@@ -169,6 +175,8 @@ class UnitOfWork:
             else None
         )
         self._book_postings(None if self._unnumbered else joined)
+        if self._with_losses:
+            count_losses(self.connection, self._with_losses)
         self._number_events()
         new = list({event.event_id.int: event for event in self._events}.values())
         known = write_events(self.connection, new, optimistic=self.optimistic, joined=joined)

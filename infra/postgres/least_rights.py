@@ -222,7 +222,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 "state", "reason", "sent_at", "submitted_at", "settled_at", "ended_at", "touched_at",
                 "refused_at", "never_seen_at", "doubted_at", "bank_said", "returned_minor",
                 "made_good_minor", "difference_borne_by", "cash_account", "cancel_reason",
-                "names_compared_at",
+                "names_compared_at", "losses_checked",
             )
         },
         "ended_instructions": {"u": ("asked_at",)},

@@ -43,7 +43,7 @@ _AWAITED: Final = {
     **dict.fromkeys(("queue_progress", "replays"), "r"),
 }
 _WAITING: Final = {**_AWAITED, "deferred_commands": "i"}
-_LEDGER: Final = {"postings": "ri", "available_balances": "riu"}
+_LEDGER: Final = {"postings": "ri", "available_balances": "riu", "platform_losses": "riu"}
 _SETTLEMENTS: Final = {"providers": "r", "settlements": "r", "settlement_lines": "r"}
 # What matches an order with a credit.
 _MATCHING: Final = {
@@ -158,6 +158,7 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "bank_debits": "riu",
     "postings": "ri",
     "available_balances": "riu",
+    "platform_losses": "riu",
     "receivables": "riu",
     "inbox": "ru",
     "events": "ri",
@@ -211,6 +212,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_credits": "riu",
         "bank_debits": "riu",
         "bank_statements": "riu",
+        "platform_losses": "riu",
         "bank_accounts": "r",
         "recorded_messages": "riu",
         "refunds": "ru",

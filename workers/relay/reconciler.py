@@ -68,6 +68,7 @@ from workers.payment.statement_entries.store import close_statements
 from workers.payout.refunds.credit_return_store import CREDIT_RETURNS
 from workers.payout.refunds.store import REFUNDS
 from workers.payout.transfers.instruction_store import InstructionTable, take_resolved_to_check
+from workers.payout.transfers.platform_cover import check_after_losses
 from workers.payout.transfers.store import TRANSFERS
 from workers.payout.withdrawals.store import count_in_review
 from workers.relay import store
@@ -448,6 +449,7 @@ JOBS: Final = (
     ScanPart("deposits", PAYMENT_MATCH, lambda work, _: request_deposits(work)),
     ScanPart("password_attempts", PAYOUT_PASSWORD, _resume_attempts, "resting_attempts"),
     ScanPart("transfers", PAYOUT_BANK, _resume_transfers, "resting_transfers"),
+    ScanPart("shop_payouts", PAYOUT_BANK, lambda work, _: check_after_losses(work)),
     ScanPart("withdrawals", PAYOUT_BANK, _resume_cooled_off, "cooled_off_withdrawals"),
     ScanPart("scheduled_payouts", PAYOUT_BANK, _resume_runs, "undecided_runs"),
     ScanPart("refunds", PAYOUT_BANK, _resume_refunds, "resting_refunds"),

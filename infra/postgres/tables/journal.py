@@ -259,3 +259,13 @@ archives = Table(
     Index(None, "kind", "until"),  # where a table's history begins
     Index(None, "xact"),  # finds rows that are not yet chained
 )
+
+# How many transactions may have made a shop's platform balance negative. Each holds the shop's unsent payouts
+# until they are checked again.
+platform_losses = Table(
+    "platform_losses",
+    metadata,
+    Column("shop_id", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    Column("bookings", BigInteger, nullable=False),
+)

@@ -264,6 +264,8 @@ transfers = Table(
     Column("cancel_reason", Text, nullable=True),
     # When the account's holder was last compared with the verified name, if after the submission.
     moment("names_compared_at", nullable=True),
+    # For a shop's payout: the `platform_losses.bookings` that the last check of its balance has seen.
+    Column("losses_checked", BigInteger, nullable=True),
     CheckConstraint(is_one_of("state", TransferState), name="state"),
     UniqueConstraint("end_to_end_id"),  # the bank's id for the transfer
     # Instructions that still await the bank's final status: for the overdue scan.

@@ -22,6 +22,7 @@ class GateReason(StrEnum):
     NOT_VERIFIED = "not_verified"
     NAME_CHECK = "name_check"  # a newer verdict's name is not compared with the account's yet
     CHARGEBACK_CHECK = "chargeback_check"  # a partial chargeback of a refund's order is not allocated yet
+    BALANCE_CHECK = "balance_check"  # the platform balance is not checked since the shop's last loss
     UNDER_REVIEW = "under_review"
     FROZEN = "frozen"
     PAUSED = "paused"

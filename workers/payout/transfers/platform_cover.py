@@ -1,7 +1,8 @@
 """
 Cancel an unsent payout of a shop's platform balance once a loss has made that balance negative.
 
-The gate cannot compute the balance, so the payout's submission and each status check do.
+The gate cannot compute the balance, so the payout's submission and each status check do. After a loss, the
+gate holds the payout until the next check, which the relay's scan then asks for.
 """
 
 from collections import Counter
@@ -10,9 +11,13 @@ from dataclasses import replace
 from sqlalchemy import Connection
 
 from accounting.journal.platform_balance import find_platform_balance
+from accounting.journal.platform_losses import find_loss_count
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import ShopId
 from ledger.states import TransferState
+from workers.messages import CheckTransfer
+from workers.ordering.store import find_charged_back_sellers
 from workers.payout.gate.decisions import UNSENT, GateAnswer, GateReason, GateVerdict, TransferStage
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.transfers import store
@@ -34,10 +39,22 @@ def cancel_uncovered(work: UnitOfWork, calls: BankCalls[store.Transfer]) -> Bank
     work.book_postings()
     gate = dict(calls.gate)
     for transfer in sorted(stoppable, key=lambda transfer: transfer.amount_minor):
+        losses = find_loss_count(work.connection, transfer.shop_id, transfer.currency)
+        store.mark_losses_checked(work.connection, transfer.key, losses)
         if _is_overdrawn(work.connection, transfer.shop_id, transfer.currency):
             store.mark_cancelled(work.connection, [transfer.key], GateReason.DEBT)
             gate[transfer.end_to_end_id] = GateAnswer(GateVerdict.CANCEL, GateReason.DEBT)
     return replace(calls, gate=gate)
+
+
+def check_after_losses(work: UnitOfWork) -> None:
+    """Ask for a check of the payouts that a loss holds, once its clawbacks have shown what the shop bears."""
+    waiting = store.find_awaiting_balance_check(work.connection)
+    if not waiting:
+        return
+    undecided = {shop_id for shop_id, _ in find_charged_back_sellers(work.connection, now=work.now)}
+    payout_ids = [payout_id for payout_id, shop_id in waiting.items() if shop_id not in undecided]
+    work.command_for_each(PAYOUT_BANK, payout_ids, lambda ids: CheckTransfer(payout_ids=ids))
 
 
 def _can_be_cancelled(transfer: store.Transfer, answer: GateAnswer) -> bool:

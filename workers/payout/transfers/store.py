@@ -158,6 +158,19 @@ def is_cancelled(connection: Connection, payout_id: UUID) -> bool:
     return connection.scalar(select(transfers.c.cancel_reason).filter_by(payout_id=payout_id)) is not None
 
 
+def mark_losses_checked(connection: Connection, payout_id: UUID, losses: int) -> None:
+    connection.execute(update(transfers).filter_by(payout_id=payout_id).values(losses_checked=losses))
+
+
+def find_awaiting_balance_check(connection: Connection) -> dict[UUID, ShopId]:
+    """Return the shop of each payout that the gate holds until its platform balance is checked again."""
+    query = text(f"""
+        SELECT key, shop_id FROM transfer_gate
+        WHERE kind = 'shop_payout' AND is_open AND reason = '{GateReason.BALANCE_CHECK}'
+    """)
+    return {row.key: row.shop_id for row in connection.execute(query)}
+
+
 def mark_names_compared(connection: Connection, payout_ids: Sequence[UUID], *, now: datetime) -> None:
     connection.execute(
         update(transfers).where(transfers.c.payout_id.in_(payout_ids)).values(names_compared_at=now)

@@ -26,6 +26,7 @@ STOPS: Final[Mapping[GateReason | None, str]] = {
     GateReason.NOT_VERIFIED: "the seller is not verified",
     GateReason.NAME_CHECK: "its account is being compared with the seller's newly verified name",
     GateReason.CHARGEBACK_CHECK: "a chargeback of its order is being booked",
+    GateReason.BALANCE_CHECK: "the shop's platform balance is being checked after a loss",
     GateReason.UNDER_REVIEW: "it needs review, after a password reset or change, or a rejection",
     GateReason.FROZEN: "the seller is frozen",
     GateReason.PAUSED: "payouts are paused",

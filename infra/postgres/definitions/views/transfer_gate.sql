@@ -126,7 +126,7 @@ CREATE OR REPLACE VIEW transfer_gate AS
 SELECT evaluated.*,
        CASE WHEN reason IS NULL THEN 'send'
             WHEN reason IN ('data_loss', 'not_verified', 'name_check', 'under_review', 'frozen', 'paused',
-                            'chargeback_check') THEN 'wait'
+                            'chargeback_check', 'balance_check') THEN 'wait'
             ELSE 'cancel' END AS verdict
 FROM (
     -- Withdrawals of sellers.
@@ -169,6 +169,9 @@ FROM (
            p.amount_minor, p.currency, t.created_at, {{ is_open("t") }}, place.stage, false,
            CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN t.cancel_reason IS NOT NULL THEN t.cancel_reason
+                WHEN place.stage IN ('connector', 'file') AND coalesce(t.losses_checked, 0) < (
+                    SELECT bookings FROM platform_losses WHERE (shop_id, currency) = (p.shop_id, p.currency)
+                ) THEN 'balance_check'
                 WHEN {{ is_paused("p.shop_id") }} THEN 'paused' END
     FROM transfers AS t JOIN shop_payouts AS p ON p.payout_id = t.payout_id
     {{ join_place("t", "p.proposed_at") }}

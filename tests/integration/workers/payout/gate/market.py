@@ -31,6 +31,7 @@ from workers.payout.bank import HttpBank
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import AddShopDestination
+from workers.payout.transfers.platform_cover import check_after_losses
 from workers.payout.transfers.platform_payout_commands import ApproveShopPayout, ProposeShopPayout
 from workers.shops.terms.commands import UpdateShop
 
@@ -185,6 +186,13 @@ class Market:
 
     def charge_back(self, order, bank="sim"):
         payment.receive_bank_events(self.harness.transactions, [bank_debited(debit_data(order), bank=bank)])
+        self.settle()
+        self.check_after_losses()
+
+    def check_after_losses(self):
+        """Run that part of the relay's scan."""
+        with self.harness.transactions.begin("scan") as work:
+            check_after_losses(work)
         self.settle()
 
     def reset_password(self):

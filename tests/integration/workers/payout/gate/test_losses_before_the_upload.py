@@ -3,6 +3,7 @@
 import pytest
 
 from accounting.journal.platform_balance import find_platform_balance
+from banks.iso20022.payments.take_store import find_waiting_payments
 from tests.integration.workers.payout.gate.market import (
     EVERYTHING,
     REFUND,
@@ -22,6 +23,7 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
+from tests.workflow_support.takes import switch, take
 from workers.payment.statement_entries import handlers as payment
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.transfers.store import find_shop_payouts
@@ -140,3 +142,56 @@ def test_shop_payout_is_sent_only_if_the_balance_covers_a_later_loss(market, sta
         ("submitted", None, 1_000 - SHOP_PAYOUT) if is_paid else ("failed", "insufficient_funds", 1_000)
     )
     assert market.violations() == []
+
+
+@pytest.fixture
+def by_hand(market):
+    switch(market.connector, by_hand=True)
+    market.connect()
+    yield market
+    market.harness.execute("DELETE FROM connector.calendars")
+
+
+@pytest.mark.parametrize("is_checked_first", [False, True])
+def test_take_leaves_out_a_shop_payout_that_a_recall_has_left_uncovered(by_hand, is_checked_first):
+    market = by_hand
+    market.withdraw()
+    market.submit()
+    take(market.harness, market.connector)
+    market.pay_shop()
+    market.submit()
+    payment.receive_bank_events(market.harness.transactions, [bank_debited(debit_data(market.order))])
+    market.settle()
+    if is_checked_first:
+        market.check_after_losses()
+    with market.harness.engine.connect() as connection:
+        assert find_waiting_payments(connection) is None
+    market.withdraw(100, market.a_seller(200)[0])
+    market.submit()
+    [download] = take(market.harness, market.connector)
+    assert 'Ccy="EUR">3.00<' not in download.content
+    market.check_after_losses()
+    market.run_all()
+    with market.harness.engine.connect() as connection:
+        [payout] = find_shop_payouts(connection, market.shop)
+    assert payout.transfer == "failed"
+    assert payout.reason == "insufficient_funds"
+
+
+def test_shop_payout_waits_only_until_the_seller_is_known_to_bear_a_recall(market):
+    market.pay_shop()
+    market.a_seller(10_000)
+    market.submit()
+    debit = bank_debited(debit_data(market.order))
+    payment.receive_bank_events(market.harness.transactions, [debit])
+    clawbacks = market.harness.commands
+    market.harness.commands = []
+    market.check_after_losses()
+    market.connector.write()
+    assert market.open_transfers()[SHOP_PAYOUT].reason == "balance_check"
+    assert market.at_bank() == set()
+    market.harness.commands += clawbacks
+    market.settle()
+    market.check_after_losses()
+    market.connector.write()
+    assert market.at_bank() == {SHOP_PAYOUT}
