@@ -17,10 +17,12 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, Amount, money
+from accounting.cards.order_store import find_orders
 from accounting.errors import BadUsage, CommandFailed, NotYet
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from ledger.cards.cases import Case
+from ledger.cards.notices import decide_cases
 from ledger.ids import OrderId, SellerId, ShopId, key_id, order_closed_id
 from ledger.states import HoldState
 from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
@@ -45,7 +47,6 @@ from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
 from workers.escrow.holds.resume import resume_orders, wake_due_holds
-from workers.escrow.notices.decisions import decide_cases
 from workers.escrow.notices.store import find_notices
 from workers.ordering.lost_decision_store import (
     DecidedPart,
@@ -55,7 +56,6 @@ from workers.ordering.lost_decision_store import (
 )
 from workers.ordering.replay_store import is_replay_open
 from workers.payment.orders.store import find_order_currency
-from workers.payment.settlements.store import find_orders
 from workers.payout.refunds.commands import RefundCommand
 from workers.payout.refunds.store import mark_imported
 from workers.shops.store import find_state

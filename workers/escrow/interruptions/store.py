@@ -14,21 +14,16 @@ from infra.settings import DAY_SECONDS
 from ledger.ids import ShopId
 from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption, OutageDelay, end_of_wait
 from workers.escrow.interruptions.proposal_store import proposal_wait_sql
+from workers.ordering.outage_store import IS_PLAUSIBLE, RECENT_WAITS_SQL
 
-# For a row `i` of `interruptions`. One that ended while the clock was far ahead would otherwise stop releases
-# until that date.
-_IS_PLAUSIBLE: Final = "coalesce(i.ended_at < statement_timestamp() + interval '1 day', true)"
-_IS_IN_FORCE: Final = f"i.waits_until > statement_timestamp() AND {_IS_PLAUSIBLE}"
+_IS_IN_FORCE: Final = f"i.waits_until > statement_timestamp() AND {IS_PLAUSIBLE}"
 # A pause of all shops, or the wait after it, delays even the holds that were due in a data loss.
 DELAYS_ALL_HOLDS_SQL: Final = f"""EXISTS (
     SELECT FROM interruptions AS i
     WHERE i.cause = 'pause' AND i.shop_id = '{ALL_SHOPS}' AND i.due_from = '-infinity' AND {_IS_IN_FORCE})"""
 # The `OutageDelay` in force, if any. It looks back 30 days at most.
 OUTAGE_DELAY_SQL: Final = f"""
-    WITH recent AS (
-        SELECT tstzrange(i.started_at, i.waits_until) AS wait FROM interruptions AS i
-        WHERE i.cause = 'outage' AND i.shop_id = '{ALL_SHOPS}' AND {_IS_PLAUSIBLE}
-          AND i.waits_until > statement_timestamp() - interval '30 days')
+    WITH recent AS ({RECENT_WAITS_SQL})
     SELECT lower(span) AS since, CAST(extract(epoch FROM upper(span) - lower(span)) AS bigint) AS seconds,
            (SELECT count(*) FROM recent WHERE wait && span) AS outages
     FROM unnest((SELECT range_agg(wait) FROM recent)) AS span WHERE span @> statement_timestamp()
@@ -52,7 +47,7 @@ def due_at_sql(hold: str) -> str:
                 SELECT unnest(range_agg(wait)) AS span FROM (
                     SELECT tstzrange(i.due_from, i.waits_until) FROM interruptions AS i
                     WHERE i.waits_until > {hold}.release_at AND i.shop_id IN ('{ALL_SHOPS}', {hold}.shop_id)
-                      AND {_IS_PLAUSIBLE}
+                      AND {IS_PLAUSIBLE}
                     UNION ALL
                     SELECT tstzrange({hold}.release_at, greatest({hold}.release_at, {proposal_wait}))
                 ) AS waits (wait)) AS merged

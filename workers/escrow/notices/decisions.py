@@ -22,7 +22,6 @@ from ledger.cards.cases import (
     match_declared,
     match_lines,
 )
-from ledger.cards.notices import decide_cases as decide_cases  # noqa: PLC0414 - exported
 from ledger.cards.outlook import Outlook, find_fully_charged_sellers, is_loss_shared
 from ledger.cards.totals import Totals, find_deductions
 from ledger.ids import SellerId

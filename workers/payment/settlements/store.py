@@ -8,8 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, insert, select, text, update
 
-from accounting.cards.order_store import APPLIED_TO_PAYMENT
-from accounting.cards.order_store import find_orders as find_orders  # noqa: PLC0414 - exported
+from accounting.cards.order_store import APPLIED_TO_PAYMENT, find_orders
 from accounting.cards.orders import CardOrder
 from accounting.reconciliation.other_reference_store import named_orders_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql

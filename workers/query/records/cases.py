@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from accounting.cards.case_store import notices_of_sql as notices_of_sql  # noqa: PLC0414 - exported
 from ledger.cards.cases import Case
 from ledger.ids import SellerId
 

@@ -15,6 +15,7 @@ from uuid import UUID
 from sqlalchemy import Connection, Row, text
 
 from accounting.actions.store import is_agreed_sql
+from accounting.cards.case_store import notices_of_sql
 from accounting.facts import (
     awaits_delivery_sql,
     is_funded_sql,
@@ -57,7 +58,6 @@ from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import ListFilter
 from workers.query.receipts.settlements import find_waiting_for_deductions
-from workers.query.records.cases import notices_of_sql
 from workers.query.records.freezes import Freeze, FreezeCause, find_freezes
 from workers.query.records.order_content import OrderContent, content_sql
 lazy from workers.payout.withdrawals.reviews.store import read_warnings
