@@ -23,6 +23,7 @@ _IS_RELEASABLE = text(f"""
     FROM (SELECT CAST(:funding AS text) AS funding) AS shop,
          (SELECT CAST(NULL AS text) AS funding, CAST(:state AS text) AS state,
                  CAST(:over_limit AS boolean) AS awaits_room, '' AS shop_id, now() AS release_at,
+                 '' AS order_id, '' AS seller_id, 1 AS day_seconds,
                  CAST(:requires AS boolean) AS requires_delivery,
                  CAST(:delivered AS timestamptz) AS delivered_at) AS hold,
          (SELECT CAST(:funded AS timestamptz) AS funded_at, CAST(:taken AS timestamptz) AS charged_back_at,
