@@ -377,7 +377,6 @@ def _other_safeguards(harness: Harness) -> None:
         "INSERT INTO bounds VALUES ('claims', '*', 100, 100)",
         "INSERT INTO bound_uses VALUES ('claims', :shop, 's-1', 'CNY', current_date, 100)",
         "INSERT INTO payout_pauses (shop_id, paused_by, reason) VALUES (:shop, 'ada', '')",
-        "INSERT INTO shortfall_pauses VALUES ('*', now(), 'ada', '') ON CONFLICT DO NOTHING",
         "INSERT INTO release_pauses VALUES (:shop, now(), 'ada', '', now(), now() + interval '1 minute')",
         """INSERT INTO transfer_reviews
            VALUES (gen_random_uuid(), 'approve', 'ada', '', now(), 'ben', '', now())""",

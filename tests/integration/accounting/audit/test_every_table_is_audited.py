@@ -12,6 +12,7 @@ from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.command_support.rich_history import history
 
 __all__ = ["history"]
+from workers.payout.pauses.store import pause_all
 
 _A_UUID = "gen_random_uuid()"
 # By table: the row, a change to it, and what differs in the inserted copy.
@@ -50,7 +51,7 @@ _SAFEGUARD_ROWS = {
     "shop_payouts": ("true", "destination_id = 'mine'", f"payout_id = {_A_UUID}, reference = 'mine'"),
     "seller_payouts": ("true", "not_before = not_before - interval '1 day'", f"payout_id = {_A_UUID}"),
     "payout_pauses": ("paused_by = 'ada'", "shop_id = 'other'", "shop_id = 'other'"),
-    "shortfall_pauses": ("true", "reason = 'other'", "shop_id = 'other'"),
+    "shortfall_pauses": ("true", "reason = 'other'", "shop_id = 'other', paused_by = 'eve'"),
     "release_pauses": ("true", "waits_until = resumed_at", "shop_id = 'other'"),
     "ended_instructions": ("true", "verdict = 'not_made'", "end_to_end_id = 'mine'"),
     "forgotten": ("true", "ended_by = 'eve'", f"forgotten_id = {_A_UUID}"),
@@ -144,6 +145,9 @@ def test_corrupted_safeguard_table_is_reported_with_or_without_triggers(
         if role == "origin" and kind == "insertion" and table in _INSERTED_BY_WORKERS:
             continue
         with history.connect() as connection:
+            if table == "shortfall_pauses":
+                # In the history, it would excuse every transfer that is stuck.
+                pause_all(connection, why="money is missing", is_shortfall=True)
             connection.execute(text(f"SET LOCAL session_replication_role = {role}"))
             corrupt(connection, table, kind)
             connection.execute(text("SET CONSTRAINTS ALL IMMEDIATE"))
