@@ -35,7 +35,7 @@ from webhook_backlog import measure_webhook_backlog
 lazy from age import measure_ages, require_no_ageing
 
 from holdfast.sandbox.errors import LocalServiceError
-from infra.rabbitmq.pika_internals import server_properties
+from infra.rabbitmq.connection import BrokerConnection
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
 _INTERFACES = (HTTP_WEBHOOKS, "connector", "tables", "commands")
@@ -118,8 +118,8 @@ def _holdfast(results: Results) -> Iterator[Holdfast]:
     with running_holdfast() as holdfast:
         with holdfast.owner.connect() as connection:
             postgres = connection.scalar(text("SHOW server_version")).split()[0]
-        with pika.BlockingConnection(pika.URLParameters(holdfast.installation.broker_url)) as broker:
-            results.versions = f"RabbitMQ {server_properties(broker)['version']}, PostgreSQL {postgres}, "
+        with BrokerConnection(pika.URLParameters(holdfast.installation.broker_url)) as broker:
+            results.versions = f"RabbitMQ {broker.server_properties['version']}, PostgreSQL {postgres}, "
         yield holdfast
         results.warnings += holdfast.warnings()
 

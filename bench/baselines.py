@@ -24,6 +24,7 @@ from holdfast.sandbox.env_files import programs
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from holdfast.sandbox.services import Services, start_services
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import Outgoing
 
 ORM_BASELINE = "Dramatiq and ORM"
@@ -43,7 +44,7 @@ def running_baseline(name: str) -> Iterator[System]:
         stack.callback(services.discard)
         start_services(services)
         postgres.create_database(_DATABASE)
-        with pika.BlockingConnection(pika.URLParameters(rabbitmq.url())) as connection:
+        with BrokerConnection(pika.URLParameters(rabbitmq.url())) as connection:
             connection.channel().queue_declare(SHOP_QUEUE, durable=True, arguments={"x-queue-type": "quorum"})
         framework = _load(
             MODULES[name],

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from measuring import MeasurementFailed
 
 from banks.publishing import BankEvent, sign_events
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
 from infra.rabbitmq.publisher import Publisher
 
@@ -152,17 +153,16 @@ def reading(broker_url: str) -> Iterator[Answers]:
     answers, stopping = Answers(), threading.Event()
 
     def read() -> None:
-        with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(broker_url)) as connection:
             channel = connection.channel()
             channel.basic_qos(prefetch_count=64)
-            for method, _, body in channel.consume(SHOP_QUEUE, inactivity_timeout=0.5):
-                if stopping.is_set():
-                    return
-                if method is not None:
-                    content = json.loads(body)
+            channel.consume(SHOP_QUEUE)
+            while not stopping.is_set():
+                if received := channel.take(0.5):
+                    content = json.loads(received.body)
                     for event in content if isinstance(content, list) else [content]:
                         answers.note(event)
-                    channel.basic_ack(method.delivery_tag)
+                    channel.basic_ack(received.tag)
 
     thread = threading.Thread(target=read, daemon=True)
     thread.start()

@@ -18,9 +18,10 @@ from uuid import uuid4
 
 import pika
 from nacl.signing import SigningKey, VerifyKey
-from pika.adapters.blocking_connection import BlockingChannel
 from sqlalchemy import BigInteger, DateTime, Engine, ForeignKey, create_engine, func, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+
+from infra.rabbitmq.connection import BrokerConnection, Channel
 
 # JSON that `baselines.py` writes: the servers' URLs, the senders' public key, the queue and the period.
 SETTINGS = json.loads(os.environ["BENCH_BASELINE"])
@@ -191,12 +192,11 @@ def _publish(events: list[dict[str, Any]]) -> None:
             "webhook-signature": "v1a," + base64.b64encode(signature).decode(),
         }
         properties = pika.BasicProperties(delivery_mode=pika.DeliveryMode.Persistent, headers=headers)
-        _channel().basic_publish("", SETTINGS["shop_queue"], body, properties)
+        _channel().basic_publish("", SETTINGS["shop_queue"], body.encode(), properties)
 
 
-def _channel() -> BlockingChannel:
+def _channel() -> Channel:
     if not hasattr(_of_thread, "channel"):
         parameters = pika.URLParameters(SETTINGS["broker_url"] + "?heartbeat=0")
-        _of_thread.channel = pika.BlockingConnection(parameters).channel()
-        _of_thread.channel.confirm_delivery()
+        _of_thread.channel = BrokerConnection(parameters).channel()
     return _of_thread.channel

@@ -98,7 +98,9 @@ def _broker_reply(error: BaseException) -> str:
 
 def _hangs(error: BaseException) -> bool:
     """Whether the connection was established and the broker then did not respond."""
-    if isinstance(error, ConnectorTimeout | pika.exceptions.AMQPHeartbeatTimeout):
+    # pika aborts the opening of a connection whose handshake times out.
+    silences = (ConnectorTimeout, pika.exceptions.ConnectionOpenAborted, pika.exceptions.AMQPHeartbeatTimeout)
+    if isinstance(error, silences):
         return True
     return any(isinstance(inner, BaseException) and _hangs(inner) for inner in error.args)
 
@@ -107,11 +109,9 @@ def _amqp_cause(error: BaseException) -> str:
     """Return the socket's error message: pika wraps it several times in less informative errors."""
     if isinstance(error, pika.exceptions.AMQPConnectionError) and error.args:
         inner = error.args[0]
-        for attribute in ("exception", "exceptions"):
-            nested = getattr(inner, attribute, None)
-            if nested:
-                last = nested[-1] if isinstance(nested, list | tuple) else nested
-                return _amqp_cause(last) if isinstance(last, BaseException) else str(last)
-        if isinstance(inner, BaseException):
-            return _amqp_cause(inner)
+        # A failed attempt to connect lists each address's error, which wraps the socket's.
+        last = getattr(inner, "exceptions", [inner])[-1]
+        cause = getattr(last, "exception", last)
+        if isinstance(cause, BaseException):
+            return _amqp_cause(cause)
     return one_line(error)

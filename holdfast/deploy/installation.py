@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-import pika
 from sqlalchemy import Connection
 from sqlalchemy.exc import OperationalError
 
@@ -63,6 +62,7 @@ from infra.postgres.namespace import per_installation
 from infra.postgres.roles import GRANTS, role_name
 from infra.rabbitmq.access import OPERATOR, BrokerUser, monitor_user, operator_user
 from infra.rabbitmq.amqp import connection_parameters
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.declaring import apply, message_size_findings, restore_shop_queues
 from infra.rabbitmq.kept_inbound import kept_inbound
 from infra.settings import (
@@ -751,9 +751,7 @@ class Installation:
                 pass
             if broker_user_of(process, self._bank_id, self.schema) is not None:
                 with self._blaming(process), broker_failures(settings):
-                    pika.BlockingConnection(
-                        connection_parameters(str(settings.broker_url), name="init")
-                    ).close()
+                    BrokerConnection(connection_parameters(str(settings.broker_url), name="init")).close()
 
     @contextmanager
     def _as_owner(self) -> Iterator[Connection]:

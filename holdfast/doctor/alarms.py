@@ -1,14 +1,17 @@
 """Check for memory and disk alarms, which block every publisher."""
 
+import queue
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 
-import pika
+from pika.exceptions import ConnectionBlockedTimeout
 
 from accounting.actions.policy import Resource
 from holdfast.doctor.broker import not_checked
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, settings_of
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.exchange_names import EVENTS_EXCHANGE
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.settings import Settings
@@ -63,20 +66,18 @@ def _by_management(told: list[dict[str, Any]]) -> Diagnosis:
     return Diagnosis(_NAME, False, f"{detail}: all publishers are blocked", _remedies(resources))
 
 
-def _by_probe(connection: pika.BlockingConnection) -> Diagnosis:
+def _by_probe(connection: BrokerConnection) -> Diagnosis:
     """Detect a resource alarm by publishing: RabbitMQ tells only publishing connections that they block."""
-    reasons: list[str] = []
-    connection.add_on_connection_blocked_callback(
-        lambda _connection, frame: reasons.append(str(frame.method.reason))
-    )
-    connection.channel().basic_publish(EVENTS_EXCHANGE, _PROBE_KEY, b"")
-    # An unblocked broker does not answer an unconfirmed message, so this waits for the full time.
-    connection.process_data_events(time_limit=_PROBE_SECONDS)
-    if not reasons:
+    reasons: queue.SimpleQueue[str] = queue.SimpleQueue()
+    connection.on_blocked(reasons.put)
+    with suppress(ConnectionBlockedTimeout):
+        connection.channel().basic_publish(EVENTS_EXCHANGE, _PROBE_KEY, b"")
+    try:
+        # The broker may confirm the message that makes it block the connection.
+        reason = reasons.get(timeout=_PROBE_SECONDS)
+    except queue.Empty:
         return Diagnosis(_NAME, True, "the broker accepted a test message")
-    return Diagnosis(
-        _NAME, False, f"the broker is {reasons[0]}: all publishers are blocked", _remedies(reasons[0])
-    )
+    return Diagnosis(_NAME, False, f"the broker is {reason}: all publishers are blocked", _remedies(reason))
 
 
 def _remedies(said: str) -> str:

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-import pika
 from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 
@@ -13,10 +12,10 @@ from holdfast.broker_failures import diagnose_broker_error
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
 from infra.postgres.deployment import find_day_length
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.drift import PRUNE
 from infra.rabbitmq.kept_inbound import kept_inbound
 from infra.rabbitmq.management import ManagementUnavailable
-from infra.rabbitmq.pika_internals import server_properties
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_MATCH, WORK_QUEUES, Drift, Finding
 from infra.rabbitmq.verification import TopologyReport, verify_broker
@@ -37,7 +36,7 @@ def check_broker() -> Iterator[Diagnosis]:
         return
     try:
         with broker_connection(settings) as connection:
-            properties = server_properties(connection)
+            properties = connection.server_properties
             version = f"{properties.get('product', 'AMQP')} {properties.get('version', 'unknown')}"
             yield Diagnosis("broker", True, f"{version} at {settings.broker_place}")
             yield _workers(connection)
@@ -145,7 +144,7 @@ def _reported(findings: Sequence[Finding]) -> Iterator[str]:
         )
 
 
-def _workers(connection: pika.BlockingConnection) -> Diagnosis:
+def _workers(connection: BrokerConnection) -> Diagnosis:
     unattended: list[str] = []
     refused: list[NotAllowed] = []
     missing = 0

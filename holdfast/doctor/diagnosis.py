@@ -1,18 +1,18 @@
 """The result type of `holdfast doctor`, and the settings and short-timeout connections that checks share."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-import pika
 from sqlalchemy import Engine
 
 from accounting.actions.policy import Resource
 from holdfast.environment import Environment
 from infra.postgres.engine import create_database_engine
-from infra.rabbitmq.amqp import CONNECTION_ERRORS, connection_parameters
+from infra.rabbitmq.amqp import connection_parameters
+from infra.rabbitmq.connection import BrokerConnection
 from infra.settings import Settings, SettingsError
 
 # Far longer than a healthy server takes, and shorter than the whole command's deadline.
@@ -82,8 +82,7 @@ def engine_of(settings: Settings) -> Iterator[Engine]:
         engine.dispose()
 
 
-@contextmanager
-def broker_connection(settings: Settings) -> Iterator[pika.BlockingConnection]:
+def broker_connection(settings: Settings) -> BrokerConnection:
     """
     Open a broker connection; closing it does not wait for a broker that blocks it.
 
@@ -94,10 +93,4 @@ def broker_connection(settings: Settings) -> Iterator[pika.BlockingConnection]:
     parameters = connection_parameters(str(settings.broker_url), name="doctor")
     parameters.socket_timeout = parameters.stack_timeout = _BROKER_SECONDS
     parameters.blocked_connection_timeout = _BROKER_SECONDS
-    connection = pika.BlockingConnection(parameters)
-    try:
-        yield connection
-    finally:
-        with suppress(*CONNECTION_ERRORS):
-            if connection.is_open:
-                connection.close()
+    return BrokerConnection(parameters)

@@ -5,13 +5,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-import pika
 from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.policy import Resource
 from holdfast.doctor.broker import access_refused, not_checked
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import shop_queue
@@ -167,7 +167,7 @@ def name_some(names: Sequence[str]) -> str:
 
 
 def _ask(
-    connection: pika.BlockingConnection, shops: list[tuple[ShopId, int]]
+    connection: BrokerConnection, shops: list[tuple[ShopId, int]]
 ) -> tuple[list[_Waiting], list[NotAllowed], list[str]]:
     """Query shops' event queues; return their backlogs, those that deny access, and the missing ones."""
     by_queue = {shop_queue(shop_id)[0].name: (shop_id, refused) for shop_id, refused in shops}

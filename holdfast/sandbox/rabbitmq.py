@@ -25,6 +25,7 @@ from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.ports import LOOPBACK, choose_ports, remembered_ports
 from holdfast.sandbox.programs import Programs, find_broker
 from infra.files import secret, write_whole
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
 
 USER = "holdfast"
@@ -123,7 +124,7 @@ class PrivateRabbitMQ:
         parameters.socket_timeout = parameters.blocked_connection_timeout = 5
         while True:
             try:
-                pika.BlockingConnection(parameters).close()
+                BrokerConnection(parameters).close()
             except (AMQPError, OSError) as error:
                 if not self.is_running or time.monotonic() > deadline:
                     raise LocalServiceError(

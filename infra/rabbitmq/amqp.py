@@ -12,6 +12,7 @@ import pika.data
 import pika.exceptions
 import pika.spec
 
+from infra.rabbitmq.connection import ANSWER_SECONDS, BrokerConnection
 from infra.rabbitmq.pika_internals import ConnectorError, decode_properties_as
 from infra.settings import SettingsError
 from infra.tls import CA_FILE_PARAMETER, split_ca_file, verifying_context
@@ -35,9 +36,9 @@ _FIXED_SIZES = {
 }
 _LENGTH_PREFIXED = b"SxAF"
 
-# The exceptions for a broken connection, a refused channel or a dead socket. The blocking adapter's own
-# assertions also fail while a connection breaks. If a broker accepts the connection but never answers, pika
-# raises an internal exception that is not an AMQPError.
+# The exceptions for a broken connection, a refused channel or a dead socket. pika's own assertions also fail
+# while a connection breaks. If a broker accepts the connection but never answers, pika may raise an
+# internal exception that is not an AMQPError.
 CONNECTION_ERRORS: tuple[type[BaseException], ...] = (
     pika.exceptions.AMQPError,
     ConnectorError,
@@ -174,8 +175,14 @@ def connection_parameters(broker_url: str, *, name: str) -> pika.URLParameters:
     return parameters
 
 
-def connect(broker_url: str, *, name: str, blocked_seconds: float | None = None) -> pika.BlockingConnection:
-    """Open a blocking connection, which fails if the broker blocks its publishing for `blocked_seconds`."""
+def connect(
+    broker_url: str,
+    *,
+    name: str,
+    blocked_seconds: float | None = None,
+    answer_seconds: float = ANSWER_SECONDS,
+) -> BrokerConnection:
+    """Open a connection, which fails if the broker blocks its publishing for `blocked_seconds`."""
     parameters = connection_parameters(broker_url, name=name)
     parameters.blocked_connection_timeout = blocked_seconds
-    return pika.BlockingConnection(parameters)
+    return BrokerConnection(parameters, answer_seconds=answer_seconds)

@@ -12,10 +12,9 @@ from contextlib import contextmanager
 
 import pika
 import pika.exceptions
-from pika.adapters.blocking_connection import BlockingChannel
 
 from infra.rabbitmq.amqp import ACCESS_REFUSED, NOT_FOUND, connect
-from infra.rabbitmq.pika_internals import server_properties
+from infra.rabbitmq.connection import BrokerConnection, Channel
 from infra.rabbitmq.topology import (
     KEPT_FOR_A_DAY,
     MAX_MESSAGE_BYTES,
@@ -113,13 +112,13 @@ def declare_shop_queue(connection_url: str, shop_id: ShopId) -> str:
 def restore_shop_queues(connection_url: str, shop_ids: Iterable[ShopId]) -> list[str]:
     """Declare these shops' event queues where they are missing, and bind all; return the new queues."""
     restored = []
-    with _channel(connection_url) as channel:
+    with connect(connection_url, name="topology") as connection:
         for shop_id in shop_ids:
             queue, binding = shop_queue(shop_id)
-            if _missing(channel.connection, queue):
+            if _missing(connection, queue):
                 restored.append(declare_shop_queue(connection_url, shop_id))
             else:
-                _bind(channel, binding)
+                _bind(connection.shared_channel(), binding)
     return restored
 
 
@@ -132,9 +131,7 @@ def message_size_findings(connection_url: str) -> list[Finding] | None:
     refusal = ""
     with connect(connection_url, name="topology", blocked_seconds=_BLOCKED_SECONDS) as connection:
         try:
-            channel = connection.channel()
-            channel.confirm_delivery()
-            channel.basic_publish(f"{PROBE_PREFIX}size", "", bytes(MAX_MESSAGE_BYTES + 1))
+            connection.channel().basic_publish(f"{PROBE_PREFIX}size", "", bytes(MAX_MESSAGE_BYTES + 1))
         except (pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker) as error:
             refusal = error.reply_text
         except pika.exceptions.ConnectionBlockedTimeout:
@@ -180,8 +177,8 @@ def check_version(connection_url: str) -> list[Finding]:
         return list(_version_findings(connection))
 
 
-def _version_findings(connection: pika.BlockingConnection) -> Iterator[Finding]:
-    text = str(server_properties(connection).get("version", "unknown"))
+def _version_findings(connection: BrokerConnection) -> Iterator[Finding]:
+    text = str(connection.server_properties.get("version", "unknown"))
     if re.split(r"[^\d.]", text)[0] in REFUSED_RABBITMQ:
         yield Finding(
             Drift.BROKER_REFUSED,
@@ -217,7 +214,7 @@ def _feature_flag_findings(connection_url: str) -> Iterator[Finding]:
         )
 
 
-def _object_findings(connection: pika.BlockingConnection, wanted: Exchange | Queue) -> Iterator[Finding]:
+def _object_findings(connection: BrokerConnection, wanted: Exchange | Queue) -> Iterator[Finding]:
     is_queue = isinstance(wanted, Queue)
     if reply := _missing(connection, wanted):
         yield Finding(Drift.MISSING_QUEUE if is_queue else Drift.MISSING_EXCHANGE, wanted.name, reply)
@@ -230,7 +227,7 @@ def _object_findings(connection: pika.BlockingConnection, wanted: Exchange | Que
             yield Finding(Drift.DIFFERENT_QUEUE if is_queue else Drift.DIFFERENT_EXCHANGE, wanted.name, reply)
 
 
-def _missing(connection: pika.BlockingConnection, wanted: Exchange | Queue) -> str | None:
+def _missing(connection: BrokerConnection, wanted: Exchange | Queue) -> str | None:
     """Return the broker's NOT_FOUND text if an exchange or queue does not exist, else None."""
     if isinstance(wanted, Queue):
         problem = _problem(connection, lambda channel: channel.queue_declare(wanted.name, passive=True))
@@ -239,26 +236,22 @@ def _missing(connection: pika.BlockingConnection, wanted: Exchange | Queue) -> s
     return problem[1] if problem and problem[0] == NOT_FOUND else None
 
 
-def _problem(
-    connection: pika.BlockingConnection, act: Callable[[BlockingChannel], object]
-) -> tuple[int, str] | None:
-    """Run `act` on its own channel, which an error closes; return the broker's error, if any."""
-    channel = connection.channel()
+def _problem(connection: BrokerConnection, act: Callable[[Channel], object]) -> tuple[int, str] | None:
+    """Run `act`; return the broker's error, if any."""
     try:
-        act(channel)
+        act(connection.shared_channel())
     except pika.exceptions.ChannelClosedByBroker as error:
         return error.reply_code, error.reply_text
-    channel.close()
     return None
 
 
 @contextmanager
-def _channel(connection_url: str) -> Iterator[BlockingChannel]:
+def _channel(connection_url: str) -> Iterator[Channel]:
     with connect(connection_url, name="topology") as connection:
         yield connection.channel()
 
 
-def _declare(channel: BlockingChannel, wanted: Exchange | Queue) -> None:
+def _declare(channel: Channel, wanted: Exchange | Queue) -> None:
     arguments = dict(wanted.arguments)
     if isinstance(wanted, Queue):
         channel.queue_declare(wanted.name, durable=True, arguments=arguments)
@@ -266,7 +259,7 @@ def _declare(channel: BlockingChannel, wanted: Exchange | Queue) -> None:
         channel.exchange_declare(wanted.name, exchange_type=wanted.type, durable=True, arguments=arguments)
 
 
-def _bind(channel: BlockingChannel, binding: Binding) -> None:
+def _bind(channel: Channel, binding: Binding) -> None:
     if binding.to_exchange:
         channel.exchange_bind(binding.destination, binding.source, routing_key=binding.routing_key)
     else:

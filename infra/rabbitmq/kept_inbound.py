@@ -1,25 +1,25 @@
 """
 Read the stream of retained inbound messages over AMQP.
 
-Each chunk is read on its own connection, so slow work between chunks misses no heartbeat.
+Each chunk is read on its own connection, so nothing stays unacknowledged during slow work between chunks.
 """
 
+import time
 import uuid
 from bisect import bisect_left
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, cast
+from typing import Any
 
 import pika
-from pika.adapters.blocking_connection import BlockingChannel
 from pika.spec import Basic
 
-from infra.rabbitmq.amqp import CONNECTION_ERRORS, PERSISTENT, connect
+from infra.rabbitmq.amqp import PERSISTENT, connect
+from infra.rabbitmq.connection import Channel
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.messages import Delivery, delivery_from_wire
-from infra.rabbitmq.pika_internals import time_limit, truncate_oversized_bodies
 from infra.rabbitmq.topology import FENCE_KEY, KeptInbound
 from infra.settings import Settings
 
@@ -159,38 +159,28 @@ class KeptReader:
         raise StreamSilent(self._stream)
 
     def _deliver(
-        self, channel: BlockingChannel, start: int | str | datetime, *, prefetch: int = _PREFETCH
+        self, channel: Channel, start: int | str | datetime, *, prefetch: int = _PREFETCH
     ) -> Iterator[tuple[Any, Any, bytes]]:
-        """Yield deliveries from `start` on; stop after `_ANSWER_SECONDS` without one."""
+        """Yield deliveries from `start` on; stop after `_ANSWER_SECONDS` without one, or `_CHUNK_SECONDS`."""
+        deadline = time.monotonic() + _CHUNK_SECONDS
         channel.basic_qos(prefetch_count=prefetch)
-        for method, properties, body in channel.consume(
-            self._stream, inactivity_timeout=_ANSWER_SECONDS, arguments={_OFFSET: start}
-        ):
-            if method is None or body is None:
-                return
-            # Each acknowledgement waits for the socket, and then for the GIL in a busy process.
-            tag = cast("int", method.delivery_tag)
-            if tag % max(prefetch // 2, 1) == 0:
-                channel.basic_ack(tag, multiple=True)
-            yield method, properties, body
+        channel.consume(self._stream, arguments={_OFFSET: start})
+        while time.monotonic() < deadline and (received := channel.take(_ANSWER_SECONDS)):
+            # Each acknowledgement wakes the I/O thread, which then waits for the GIL in a busy process.
+            if received.tag % max(prefetch // 2, 1) == 0:
+                channel.basic_ack(received.tag, multiple=True)
+            yield received.method, received.properties, received.body
 
     @contextmanager
-    def _channel(self) -> Iterator[BlockingChannel]:
-        connection = connect(self._broker_url, name="kept inbound", blocked_seconds=30)
-        try:
-            with time_limit(connection, _CHUNK_SECONDS):
-                channel = connection.channel()
-                truncate_oversized_bodies(channel)
-                channel.confirm_delivery()
-                yield channel
-        finally:
-            if connection.is_open:
-                # Closing is harmless: unread messages stay in a stream.
-                with suppress(*CONNECTION_ERRORS), time_limit(connection, _ANSWER_SECONDS):
-                    connection.close()
+    def _channel(self) -> Iterator[Channel]:
+        # Closing is harmless: unread messages stay in a stream.
+        with connect(self._broker_url, name="kept inbound", blocked_seconds=30) as connection:
+            channel = connection.channel()
+            channel.truncate_oversized_bodies()
+            yield channel
 
 
-def _write_fence(channel: BlockingChannel) -> str:
+def _write_fence(channel: Channel) -> str:
     """Append a marker message that shows the reader where the stream ends; return its id."""
     fence = str(uuid.uuid4())
     properties = pika.BasicProperties(message_id=fence, delivery_mode=PERSISTENT)

@@ -4,19 +4,17 @@ A stream is used instead of a queue of length 1 because reads are non-destructiv
 held by one relay alone, and relays see each other's marks.
 """
 
+import time
 import uuid
-from contextlib import suppress
-from typing import Any, Protocol, cast
+from typing import Protocol
 
 import pika
 import pika.exceptions
-from pika.adapters.blocking_connection import BlockingChannel
-from pika.spec import Basic
 
 from infra.rabbitmq.amqp import ACCESS_REFUSED, CONNECTION_ERRORS, PERSISTENT, connection_parameters
+from infra.rabbitmq.connection import BrokerConnection, Channel
 from infra.rabbitmq.exchange_names import MARKS_EXCHANGE
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
-from infra.rabbitmq.pika_internals import time_limit
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.topology import MARKS_STREAM
 
@@ -80,10 +78,8 @@ class MarkStream:
         self.connections = 0
         self._parameters = connection_parameters(broker_url, name="marks")
         self._parameters.blocked_connection_timeout = _ANSWER_SECONDS
-        # None until they are open; with `| Any` calls are still checked.
-        self._connection: pika.BlockingConnection | Any = None
-        self._channel: BlockingChannel | Any = None
-        self._delivered: list[tuple[str, bytes]] = []
+        self._connection: BrokerConnection | None = None
+        self._channel: Channel | None = None
 
     def read(self) -> list[bytes]:
         """Return the high-water marks written since the last read; on a new connection, all retained ones.
@@ -94,15 +90,10 @@ class MarkStream:
             MarksUnavailable: the stream could not be read.
         """
         try:
-            self._open()
-            with time_limit(self._connection, _ANSWER_SECONDS):
-                self._read_to_the_end()
+            return _read_to_the_end(self._open())
         except CONNECTION_ERRORS as error:
             self.close()
             raise MarksUnavailable(_describe(error)) from error
-        delivered = self._delivered
-        self._delivered = []
-        return [body for type_, body in delivered if type_ != _LOOK]
 
     def write(self, body: bytes) -> None:
         """Publish one of the database's high-water marks to the stream.
@@ -111,51 +102,45 @@ class MarkStream:
             MarksUnavailable: the mark may or may not have been stored.
         """
         try:
-            self._open()
-            with time_limit(self._connection, _ANSWER_SECONDS):
-                self._publish(body, "mark")
+            _publish(self._open(), body, "mark")
         except CONNECTION_ERRORS as error:
             self.close()
             raise MarksUnavailable(_describe(error)) from error
 
     def close(self) -> None:
-        connection = self._connection
+        if self._connection is not None:
+            self._connection.close()
         self._connection = None
         self._channel = None
-        self._delivered = []
-        if connection is not None and connection.is_open:
-            with suppress(*CONNECTION_ERRORS), time_limit(connection, _ANSWER_SECONDS):
-                connection.close()
 
-    def _open(self) -> None:
-        if self._connection is not None and self._connection.is_open:
-            return
-        self.close()
-        self._connection = pika.BlockingConnection(self._parameters)
-        self.connections += 1
-        with time_limit(self._connection, _ANSWER_SECONDS):
+    def _open(self) -> Channel:
+        """Return the channel. A lost one fails its next use, so that the caller learns of the outage."""
+        if self._channel is None:
+            self._connection = BrokerConnection(self._parameters, answer_seconds=_ANSWER_SECONDS)
+            self.connections += 1
             self._channel = self._connection.channel()
-            self._channel.confirm_delivery()
             self._channel.basic_qos(prefetch_count=_PREFETCH)
-            self._channel.basic_consume(MARKS_STREAM, self._take, arguments={"x-stream-offset": "first"})
+            self._channel.consume(MARKS_STREAM, arguments={"x-stream-offset": "first"})
+        return self._channel
 
-    def _read_to_the_end(self) -> None:
-        look = (_LOOK, str(uuid.uuid4()).encode())
-        self._publish(look[1], _LOOK)
-        while look not in self._delivered:
-            self._connection.process_data_events(time_limit=0.1)
 
-    def _publish(self, body: bytes, type_: str) -> None:
-        properties = pika.BasicProperties(
-            content_type="application/json", delivery_mode=PERSISTENT, type=type_
-        )
-        self._channel.basic_publish(MARKS_EXCHANGE, "", body, properties, mandatory=True)
+def _read_to_the_end(channel: Channel) -> list[bytes]:
+    deadline = time.monotonic() + _ANSWER_SECONDS
+    fence = str(uuid.uuid4()).encode()
+    _publish(channel, fence, _LOOK)
+    marks: list[bytes] = []
+    while received := channel.take(max(deadline - time.monotonic(), 0)):
+        channel.basic_ack(received.tag)
+        if received.properties.type != _LOOK:
+            marks.append(received.body)
+        elif received.body == fence:
+            return marks
+    raise TimeoutError(f"{MARKS_STREAM} did not deliver within {_ANSWER_SECONDS:.0f} s")
 
-    def _take(
-        self, channel: BlockingChannel, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
-    ) -> None:
-        channel.basic_ack(cast("int", method.delivery_tag))
-        self._delivered.append((str(properties.type or ""), body))
+
+def _publish(channel: Channel, body: bytes, type_: str) -> None:
+    properties = pika.BasicProperties(content_type="application/json", delivery_mode=PERSISTENT, type=type_)
+    channel.basic_publish(MARKS_EXCHANGE, "", body, properties, mandatory=True)
 
 
 def _describe(error: BaseException) -> str:

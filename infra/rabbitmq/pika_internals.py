@@ -7,15 +7,20 @@ pyproject.toml.
 
 import hashlib
 import re
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final, override
 
 import pika
+import pika.exceptions
 import pika.frame
 import pika.spec
-from pika.adapters.blocking_connection import BlockingChannel
-from pika.adapters.utils.connection_workflow import AMQPConnectorException, AMQPConnectorStackTimeout
+from pika.adapters import thread_safe_connection
+from pika.adapters.utils.connection_workflow import (
+    AMQPConnectionWorkflowFailed,
+    AMQPConnectorException,
+    AMQPConnectorPhaseErrorBase,
+    AMQPConnectorStackTimeout,
+)
 from pika.adapters.utils.io_services_utils import _AsyncSSLTransport
 from pika.channel import Channel, ContentFrameAssembler
 
@@ -28,7 +33,7 @@ FIRST_UNTRIED_VERSION: Final = "1.6"
 ConnectorError: Final = AMQPConnectorException
 ConnectorTimeout: Final = AMQPConnectorStackTimeout
 
-_RECEIVE_BYTES = 64 * 1024
+_THREAD_END_SECONDS = 5.0
 
 
 def version_problem() -> str | None:
@@ -51,34 +56,61 @@ def decode_properties_as(kind: type[pika.spec.BasicProperties]) -> None:
     pika.spec.props[pika.spec.BasicProperties.INDEX] = kind
 
 
-def server_properties(connection: pika.BlockingConnection) -> Mapping[str, Any]:
-    """Return the broker's server properties, including `product` and `version`."""
-    # The blocking adapter does not show it; its implementation does.
-    return connection._impl.server_properties or {}  # noqa: SLF001
-
-
 def abort(connection: pika.SelectConnection, reason: Exception) -> None:
     """End a connection without waiting for the broker; its close callbacks get `reason`."""
     if not connection.is_closed:
         connection._terminate_stream(reason)  # noqa: SLF001
 
 
-@contextmanager
-def time_limit(connection: pika.BlockingConnection, seconds: float) -> Iterator[None]:
+class ReleasingConnection(pika.Connection):
     """
-    Abort the connection if the block takes longer, so that the call in progress raises `TimeoutError`.
+    A pika connection that closes promptly, and then releases everything.
 
-    A node that is cut off from its cluster keeps answering heartbeats, but never confirms or replies.
+    pika's own `close` sleeps 50 ms for each channel. If the broker does not answer, it leaves the socket
+    open, so that the broker keeps the unacknowledged messages. It never closes its event loop's sockets.
     """
-    # The blocking adapter runs its own timers only between calls.
-    inner = connection._impl  # noqa: SLF001
-    late = TimeoutError(f"the broker did not answer within {seconds:.0f} s")
-    timer = inner.ioloop.call_later(seconds, lambda: abort(inner, late))
-    try:
-        yield
-    finally:
-        if not inner.is_closed:
-            inner.ioloop.remove_timeout(timer)
+
+    def __init__(self, parameters: pika.URLParameters) -> None:
+        try:
+            # The parameters limit the time to connect, and the prefetch limits the work queue.
+            super().__init__(parameters, timeout=None, work_queue_maxsize=0)
+        except AMQPConnectionWorkflowFailed as error:
+            # A failed name lookup or TLS handshake. The wrapper's own message is empty.
+            cause = error.exceptions[-1]
+            raise (cause.exception if isinstance(cause, AMQPConnectorPhaseErrorBase) else cause) from None
+        self.server_properties: Mapping[str, Any] = self._connection.server_properties or {}
+
+    def disconnect(self, seconds: float) -> None:
+        """Close, or abort if the broker has not agreed within these seconds; wait for the I/O thread."""
+
+        def begin() -> None:
+            self._connection.ioloop.call_later(seconds, self._abort)
+            if self.is_open:
+                self.close()
+
+        self._connection.ioloop.add_callback_threadsafe(begin)
+        self._ioloop_thread.join(seconds + _THREAD_END_SECONDS)
+
+    def _abort(self) -> None:
+        abort(self._connection, pika.exceptions.AMQPConnectionError("the broker did not answer"))
+
+    @override
+    def _clean_up_after_ioloop(self, contain: bool) -> None:
+        self._abort()
+        # The socket is closed in what this calls.
+        self._connection.ioloop.process_timeouts()
+        self._connection.ioloop.close()
+        super()._clean_up_after_ioloop(contain)
+
+
+def add_on_close_callback(
+    channel: thread_safe_connection.Channel, report: Callable[[BaseException], None]
+) -> None:
+    """Call `report` with the reason when a channel closes; pika tells only a waiting request."""
+    inner = channel._channel  # noqa: SLF001
+    channel._wrapper.add_callback_threadsafe(  # noqa: SLF001
+        lambda: inner.add_on_close_callback(lambda _, reason: report(reason))
+    )
 
 
 def take_all_deliveries(channel: Channel, take: Callable[[Channel, Any, Any, bytes], None]) -> None:
@@ -86,9 +118,9 @@ def take_all_deliveries(channel: Channel, take: Callable[[Channel, Any, Any, byt
     channel._on_deliver = lambda method, header, body: take(channel, method.method, header.properties, body)  # type: ignore[method-assign, assignment]  # noqa: SLF001
 
 
-def truncate_oversized_bodies(channel: Channel | BlockingChannel) -> None:
+def truncate_oversized_bodies(channel: Channel | thread_safe_connection.Channel) -> None:
     """Make a channel deliver only the head, size and hash of a body above `MAX_BODY_BYTES`."""
-    inner = channel._impl if isinstance(channel, BlockingChannel) else channel  # noqa: SLF001 - no setting
+    inner = channel if isinstance(channel, Channel) else channel._channel  # noqa: SLF001 - no setting
     inner._content_assembler = _TruncatingAssembler()  # noqa: SLF001
 
 
@@ -116,21 +148,19 @@ class _TruncatingAssembler(ContentFrameAssembler):
 
 
 class ReadingConnection(pika.SelectConnection):
-    """A pika connection that reads in large pieces, and that can be aborted."""
+    """A pika connection that bounds its reads over TLS, and that can be aborted."""
 
     _has_read_again = False
 
-    def read_much_at_once(self) -> None:
+    def limit_tls_reads(self) -> None:
         """
-        Raise pika's read size of 4 KiB, which holds only about six orders.
+        Allow one chain of reads.
 
-        Each socket read releases the GIL, and a busy thread then holds it until the next forced switch.
+        Over TLS each read schedules another, and each readiness event starts one more such chain. Every loop
+        iteration would then read more than the last, until the socket is empty.
         """
-        self._transport._MAX_RECV_BYTES = _RECEIVE_BYTES  # type: ignore[union-attr]  # noqa: SLF001 - no setting
         if isinstance(self._transport, _AsyncSSLTransport):
-            # Over TLS each read schedules another, and each readiness event starts one more such chain. Every
-            # loop iteration would then read more than the last, until the socket is empty. Allow one chain.
-            self._read_again = self._transport._on_socket_readable  # noqa: SLF001 - the same
+            self._read_again = self._transport._on_socket_readable  # noqa: SLF001 - no setting
             self._transport._on_socket_readable = self._read_again_once_a_turn  # type: ignore[method-assign]  # noqa: SLF001
 
     def begin_turn(self) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import pika
 
 from infra.rabbitmq.amqp import ACCESS_REFUSED, CONNECTION_ERRORS, NOT_FOUND, connect
-from infra.rabbitmq.pika_internals import time_limit
+from infra.rabbitmq.connection import BrokerConnection
 
 # For a queue that is gone or a broker that does not answer: certainly not 'empty'.
 UNKNOWN_DEPTH = 2**31
@@ -42,7 +42,7 @@ class NotAllowed:
 
 
 def look_at_queues(
-    connection: pika.BlockingConnection, names: Iterable[str]
+    connection: BrokerConnection, names: Iterable[str]
 ) -> Iterator[Seen | Missing | NotAllowed]:
     """
     Query each queue with a passive declare.
@@ -52,15 +52,12 @@ def look_at_queues(
     Raises:
         pika.exceptions.AMQPError, OSError: the broker is unreachable or refuses for another reason.
     """
-    channel = connection.channel()
     for name in names:
         try:
-            method = channel.queue_declare(name, passive=True).method
+            method = connection.shared_channel().queue_declare(name, passive=True).method
         except pika.exceptions.ChannelClosedByBroker as error:
             if error.reply_code not in {NOT_FOUND, ACCESS_REFUSED}:
                 raise
-            # A refusal closes the channel.
-            channel = connection.channel()
             yield Missing(name) if error.reply_code == NOT_FOUND else NotAllowed(name, error.reply_text)
         else:
             yield Seen(name, method.message_count or 0, method.consumer_count or 0)
@@ -101,15 +98,14 @@ class QueueDepth:
         self, queue_names: Iterable[str], poll: Collection[str] = ()
     ) -> dict[str, Seen | Missing | NotAllowed]:
         try:
-            connection = connect(self._broker_url, name="queue depth", blocked_seconds=5)
-            with time_limit(connection, _ANSWER_SECONDS), connection:
+            with connect(self._broker_url, name="queue depth", answer_seconds=_ANSWER_SECONDS) as connection:
                 looks = {look.queue: look for look in look_at_queues(connection, queue_names)}
                 empty = [
                     look.queue for look in looks.values() if isinstance(look, Seen) and not look.messages
                 ]
                 if polled := next((name for name in empty if name in poll), None):
                     # Only a majority of the queue's replicas can answer this. Closing returns a message.
-                    connection.channel().basic_get(polled)
+                    connection.shared_channel().basic_get(polled)
                 return looks
         except CONNECTION_ERRORS:
             return {}

@@ -429,7 +429,7 @@ class Session:
     # --- what pika calls back -------------------------------------------------
 
     def _on_open(self, connection: Connection) -> None:
-        self._connection.read_much_at_once()
+        self._connection.limit_tls_reads()
         connection.channel(on_open_callback=self._on_channel_open)
 
     def _on_channel_open(self, channel: Channel) -> None:

@@ -17,6 +17,7 @@ from sqlalchemy import Engine, text
 from sqlalchemy.exc import OperationalError
 
 from infra.rabbitmq import topology
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import dead_letter_queue
 from tests.chaos.accounting import Fate, Findings, Release, vanished_answers
 from tests.chaos.load import ShopDriver
@@ -210,7 +211,7 @@ class Inspector:
     # In the queues.
 
     def _depths(self) -> dict[str, int]:
-        connection = pika.BlockingConnection(pika.URLParameters(self._broker_url))
+        connection = BrokerConnection(pika.URLParameters(self._broker_url))
         try:
             channel = connection.channel()
             return {
@@ -221,7 +222,7 @@ class Inspector:
 
     def _queued(self) -> set[str]:
         found: set[str] = set()
-        connection = pika.BlockingConnection(pika.URLParameters(self._broker_url))
+        connection = BrokerConnection(pika.URLParameters(self._broker_url))
         try:
             channel = connection.channel()
             for queue in QUEUES:

@@ -5,7 +5,7 @@ import random
 import secrets
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, LiteralString
 from urllib.parse import urlsplit
@@ -18,6 +18,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.operators import register_operators
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ, RabbitMQCluster
 from infra.postgres.roles import role_name
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.topology import WORK_QUEUES
 from tests.chaos.cables import Cable
 from tests.cluster.patroni import PatroniCluster
@@ -188,7 +189,7 @@ class Deployment:
 
     def _consumers(self) -> dict[str, int]:
         parameters = pika.URLParameters(self.system.broker_url)
-        with suppress(pika.exceptions.AMQPError), closing(pika.BlockingConnection(parameters)) as connection:
+        with suppress(pika.exceptions.AMQPError), BrokerConnection(parameters) as connection:
             channel = connection.channel()
             return {
                 queue: channel.queue_declare(queue, passive=True).method.consumer_count

@@ -21,6 +21,7 @@ from infra.keys.own import ensure_own_keys, find_own_public_keys
 from infra.keys.senders import add_sender_key
 from infra.postgres.deployment import ensure_day_length
 from infra.rabbitmq import declaring, topology
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import dead_letter_queue
 from infra.rabbitmq.probes import PROBE_TYPE
 from ledger.accounts import SELLER_KINDS
@@ -386,7 +387,7 @@ class Site:
 
 @contextmanager
 def _channel(broker_url: str) -> Iterator[Any]:
-    connection = pika.BlockingConnection(pika.URLParameters(broker_url))
+    connection = BrokerConnection(pika.URLParameters(broker_url))
     try:
         yield connection.channel()
     finally:

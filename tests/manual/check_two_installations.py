@@ -115,7 +115,6 @@ def test_stopping_one_installation_raises_only_its_own_alerts(servers, tmp_path)
         url = read_file(tmp_path / "staging" / "etc" / "set-up.env")["HOLDFAST_BROKER_URL"]
         with connect(url, name="test") as connection:
             channel = connection.channel()
-            channel.confirm_delivery()
             for _ in range(50):
                 channel.basic_publish("", "payment.intake", b"{}")
 

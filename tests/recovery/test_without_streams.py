@@ -8,6 +8,7 @@ import pytest
 from pika.exceptions import ChannelClosedByBroker
 from sqlalchemy import text
 
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY, MARKS_STREAM
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.outsider import order_data
@@ -53,7 +54,7 @@ def test_a_failover_that_loses_data_stops_payouts_until_two_operators_resume(mak
         assert checks["streams"]["detail"].startswith("off")
         system.holdfast("topology", "verify")
         assert '"stream"' not in system.holdfast("topology", "definitions")
-        with pika.BlockingConnection(pika.URLParameters(system.broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(system.broker_url)) as connection:
             for stream in (MARKS_STREAM, KEPT_FOR_A_DAY.queue.name):
                 with pytest.raises(ChannelClosedByBroker, match="NOT_FOUND"):
                     connection.channel().queue_declare(stream, passive=True)

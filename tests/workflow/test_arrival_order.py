@@ -8,6 +8,7 @@ import pika
 import psycopg
 import pytest
 
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.probes import PROBE_TYPE
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.workflow_support.child_processes import wait_until
@@ -85,7 +86,7 @@ def test_release_waits_for_a_dispute_stuck_in_a_hanging_consumer(system):
     order = an_order()
     resolved = an_order()
     dispute = dispute_of(resolved)
-    with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as hanging:
+    with BrokerConnection(pika.URLParameters(system.broker_url)) as hanging:
         with stopped(system, "escrow"):
             shop.send_event("order.paid", order)
             shop.send_event("order.paid", resolved)
@@ -93,8 +94,9 @@ def test_release_waits_for_a_dispute_stuck_in_a_hanging_consumer(system):
             shop.send_event("dispute.opened", dispute)
             channel = hanging.channel()
             channel.basic_qos(prefetch_count=2)
-            deliveries = channel.consume(ESCROW_DISPUTE)
-            next(deliveries), next(deliveries)
+            channel.consume(ESCROW_DISPUTE)
+            assert channel.take(60)
+            assert channel.take(60)
         shop.send_event("dispute.resolved", {"dispute_id": dispute["dispute_id"], "refunds": []})
         shop.wait_for_event("order.held", order_id=order["order_id"])
         wait_until_trace_names(system, shop, ESCROW_DISPUTE, "--order", order["order_id"])
@@ -244,15 +246,14 @@ def test_dispute_resolution_releases_nothing_while_an_earlier_refund_is_queued(s
     release_at = datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
     shop.wait_for_event("hold.frozen")
     wait_for_watermark(system, ESCROW_DISPUTE, release_at)
-    with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as hanging:
+    with BrokerConnection(pika.URLParameters(system.broker_url)) as hanging:
         with stopped(system, "escrow"):
             refund = shop.send_event("refund.requested", refund_of(order, 10_000))
             channel = hanging.channel()
             channel.basic_qos(prefetch_count=1)
-            for method, properties, _ in channel.consume(ESCROW_DISPUTE):
-                if properties.type != PROBE_TYPE:
-                    break
-                channel.basic_ack(method.delivery_tag)
+            channel.consume(ESCROW_DISPUTE)
+            while (received := channel.take(60)).properties.type == PROBE_TYPE:
+                channel.basic_ack(received.tag)
         shop.send_event("dispute.resolved", {"dispute_id": dispute["dispute_id"], "refunds": []})
         shop.wait_for_event("hold.unfrozen")
         wait_until_trace_names(system, shop, ESCROW_DISPUTE, "--order", order["order_id"])
@@ -370,7 +371,7 @@ def test_disputes_lost_in_a_restore_are_replayed_before_the_release(system):
         release_at = max(datetime.fromisoformat(event.data["release_at"]) for event in held)
         with stopped(system, "escrow"):
             shop.publish(*lost)
-            with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as line:
+            with BrokerConnection(pika.URLParameters(system.broker_url)) as line:
                 line.channel().queue_purge(ESCROW_DISPUTE)
             wait_until(lambda: datetime.now(UTC) > release_at, what="the period is over")
             request = (

@@ -1,12 +1,11 @@
 """With the delay queues losing everything, every event is answered and all money arrives, once."""
 
-import threading
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 
 import pika
 import pytest
 
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.delay_lanes import BASE, RUNGS, ladder_lane, period_lanes
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import dispute_of, order_data
@@ -20,23 +19,12 @@ DISPUTED = 20
 def losing_timers(system):
     """Consume and drop whatever enters a delay queue; repeated purges would let some through."""
     ladder = [ladder_lane(rung, digit) for rung in range(RUNGS) for digit in range(1, BASE)]
-    done = threading.Event()
-    with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as connection:
+    with BrokerConnection(pika.URLParameters(system.broker_url)) as connection:
         channel = connection.channel()
         for lane in (*ladder, *period_lanes(DAY_SECONDS)):
-            channel.basic_consume(lane.queue_name, lambda *_: None, auto_ack=True)
-
-        def drop():
-            while not done.is_set():
-                connection.process_data_events(0.2)
-
-        with ThreadPoolExecutor(1) as pool:
-            dropping = pool.submit(drop)
-            try:
-                yield
-            finally:
-                done.set()
-            dropping.result()
+            channel.consume(lane.queue_name, auto_ack=True)
+        yield
+        assert channel.is_open
 
 
 @contextmanager

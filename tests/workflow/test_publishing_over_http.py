@@ -12,6 +12,7 @@ from sqlalchemy import create_engine
 from examples.webshop import database, outbox
 from holdfast_client import InvalidData, Publisher, Refused
 from holdfast_client.keys import generate_api_key
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.messages import BACKGROUND_HEADER
 from tests.workflow_support.child_processes import wait_until
@@ -144,7 +145,7 @@ def test_only_an_order_that_nobody_waits_for_is_marked_as_background(
     client = HttpShop(api.url, add_api_key(system, shop.id)[1])
     order = an_order(shop)
     headers = {"Idempotency-Key": order["order_id"], "Prefer": preference}
-    with pika.BlockingConnection(pika.URLParameters(system.broker_url)) as connection:
+    with BrokerConnection(pika.URLParameters(system.broker_url)) as connection:
         channel = connection.channel()
         copies = channel.queue_declare("", exclusive=True).method.queue
         channel.queue_bind(copies, INBOUND_EXCHANGE, "order.paid")

@@ -1,12 +1,12 @@
 """A dispute that is sent in time prevents the release, even if it is delayed on the way to its handler."""
 
-from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
 
 import pika
 import pytest
 
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.workflow_support.child_processes import wait_until
@@ -50,7 +50,7 @@ def test_a_suspended_shops_dispute_freezes_the_hold(system):
 def test_unroutable_dispute_blocks_the_release_and_is_republished(system, missing):
     shop, disputed, kept, release_at = two_held_orders(system)
     try:
-        with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as connection:
+        with BrokerConnection(pika.URLParameters(system.broker_url)) as connection:
             if missing == "queue":
                 connection.channel().queue_delete(ESCROW_DISPUTE)
             else:

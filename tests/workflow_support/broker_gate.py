@@ -12,6 +12,7 @@ import pika.exceptions
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from infra.rabbitmq import access
 from infra.rabbitmq.access import BrokerUser
+from infra.rabbitmq.connection import BrokerConnection
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
@@ -56,17 +57,15 @@ class Gate:
 
 def tries(url: str, act: Callable[[Any], object]) -> bool:
     """Run an action on a channel of this URL's user; return whether RabbitMQ allowed it."""
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     try:
         channel = connection.channel()
-        channel.confirm_delivery()
         act(channel)
     except pika.exceptions.ChannelClosedByBroker as error:
         assert error.reply_code == 403, error  # noqa: PT017 - any other refusal is not the gate's
         return False
     finally:
-        if connection.is_open:
-            connection.close()
+        connection.close()
     return True
 
 

@@ -11,6 +11,7 @@ from dotenv import dotenv_values
 from holdfast.sandbox.env_files import without_generated
 from holdfast.sandbox.services import is_private_url
 from holdfast.sandbox.variables import BROKER_VARIABLE, DATABASE_VARIABLE
+from infra.rabbitmq.connection import BrokerConnection
 
 _URLS = (BROKER_VARIABLE, DATABASE_VARIABLE)
 
@@ -40,7 +41,7 @@ def database_url():
 
 def broker_url():
     """Return the given RabbitMQ's URL, if any; end the run if it does not answer."""
-    return _checked(BROKER_VARIABLE, lambda url: pika.BlockingConnection(pika.URLParameters(url)).close())
+    return _checked(BROKER_VARIABLE, lambda url: BrokerConnection(pika.URLParameters(url)).close())
 
 
 def _checked(variable, connect):

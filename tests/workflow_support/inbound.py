@@ -5,11 +5,12 @@ from typing import Any
 import pika
 
 from infra.rabbitmq import declaring, topology
+from infra.rabbitmq.connection import BrokerConnection
 
 
 class Inbound:
     def __init__(self, broker_url: str) -> None:
-        self.connection = pika.BlockingConnection(pika.URLParameters(broker_url))
+        self.connection = BrokerConnection(pika.URLParameters(broker_url))
         self.channel = self.connection.channel()
         self.queue = self.channel.queue_declare("", exclusive=True).method.queue
         # Our queue is bound before any other: a bank that waits for the exchange publishes at once, and

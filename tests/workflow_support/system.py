@@ -24,6 +24,7 @@ from banks.keys import make_signing_key, read_signing_key
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.roles import role_name
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.topology import ORPHANS_QUEUE, QUARANTINE_QUEUE, WORK_QUEUES
 from tests.workflow_support.canaries import plant, record_leaks, seen_in
 from tests.workflow_support.child_processes import Child, start_process, wait_until
@@ -198,16 +199,16 @@ class System:
 
     def _search_queues_for_secrets(self) -> None:
         """Search the queues of the stopped workers and of the shops for leaked secrets."""
-        connection = pika.BlockingConnection(pika.URLParameters(self.broker_url))
+        connection = BrokerConnection(pika.URLParameters(self.broker_url))
         try:
             events = [f"events.{shop_id}" for shop_id in self._shop_ids]
             dead = [f"{queue}.XQ" for queue in WORK_QUEUES]
+            # Closing the connection returns whatever was got.
+            channel = connection.channel()
             for queue in (*WORK_QUEUES, *dead, QUARANTINE_QUEUE, ORPHANS_QUEUE, *events):
-                channel = connection.channel()
                 while (got := channel.basic_get(queue))[0] is not None:
                     text = f"{got[1].headers} {got[2].decode('utf-8', 'replace')}"
                     record_leaks(f"queue {queue}: {secret}" for secret in seen_in(text))
-                channel.close()  # whatever was got goes back
         finally:
             connection.close()
 

@@ -152,7 +152,7 @@ class SetWebhook(Command):
                         f"{queue} has another consumer, and a shop uses either AMQP or webhooks: have the"
                         " shop stop its consumer, then try again"
                     )
-                broker.sleep(_DETACH_POLL_SECONDS)
+                time.sleep(_DETACH_POLL_SECONDS)
 
     def execute(self, context: Context) -> Result:
         connection = context.connection

@@ -9,17 +9,13 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection
-from contextlib import suppress
 from datetime import timedelta
-from functools import partial
-from typing import Final, cast
+from typing import Final
 from uuid import UUID
 
 import msgspec
-import pika
 import structlog
 from pika.exceptions import ChannelClosedByBroker
-from pika.spec import Basic
 from sqlalchemy import Engine
 from sqlalchemy.exc import SQLAlchemyError
 
@@ -28,7 +24,7 @@ from infra.failpoints import failpoint
 from infra.outages import Outage, cause_of
 from infra.postgres.polling import poll
 from infra.rabbitmq.amqp import CONNECTION_ERRORS, connect
-from infra.rabbitmq.pika_internals import time_limit
+from infra.rabbitmq.connection import BrokerConnection, Received
 from infra.rabbitmq.topology import shop_queue
 from ledger.ids import ShopId
 from workers.runtime.failures import describe_failure
@@ -114,41 +110,34 @@ class Intake:
         outage = Outage("webhook intake")
         failures = 0
         while not stopping.is_set():
-            connection = None
             try:
-                connection = connect(self._broker_url, name="holdfast-webhooks")
-                consumer = _Consumer(self._engine, connection, self._wake)
-                while not stopping.is_set():
-                    consumer.work()
-                    self.problem = None
-                    failures = 0
-                    outage.end()
+                with connect(
+                    self._broker_url, name="holdfast-webhooks", answer_seconds=_BROKER_SECONDS
+                ) as connection:
+                    consumer = _Consumer(self._engine, connection, self._wake)
+                    while not stopping.is_set():
+                        consumer.work()
+                        self.problem = None
+                        failures = 0
+                        outage.end()
             except _OUTAGES as error:
                 self.problem = f"the broker or database is unavailable ({describe_failure(error)})"
                 if outage.record(cause_of(error)):
                     log.warning("webhook_intake_waits", because=describe_failure(error))
                 failures += 1
-            finally:
-                if connection is not None and connection.is_open:
-                    with suppress(*CONNECTION_ERRORS), time_limit(connection, _BROKER_SECONDS):
-                        connection.close()
             stopping.wait(backoff_seconds(failures, first=0.2, most=5.0))
 
 
 class _Consumer:
     """The subscriptions of one broker connection."""
 
-    def __init__(
-        self, engine: Engine, connection: pika.BlockingConnection, wake: Callable[[ShopId], None]
-    ) -> None:
+    def __init__(self, engine: Engine, connection: BrokerConnection, wake: Callable[[ShopId], None]) -> None:
         self._engine = engine
         self._connection = connection
         self._wake = wake
-        with time_limit(connection, _BROKER_SECONDS):
-            self._channel = connection.channel()
-            self._channel.basic_qos(prefetch_count=_PREFETCH_MESSAGES)
-            # A missing queue closes the channel that asks for it, which must not be that of all consumers.
-            self._looking = connection.channel()
+        self._channel = connection.channel()
+        self._channel.basic_qos(prefetch_count=_PREFETCH_MESSAGES)
+        self._shop_by_queue: dict[str, ShopId] = {}
         self._consumer_tags: dict[ShopId, str] = {}
         # By shop: the delivery tag and the event ids of each unacknowledged message.
         self._received: defaultdict[ShopId, dict[int, list[UUID]]] = defaultdict(dict)
@@ -160,19 +149,16 @@ class _Consumer:
         if time.monotonic() >= self._refresh_at:
             self._refresh()
             self._refresh_at = time.monotonic() + _REFRESH_SECONDS
-        try:
-            self._connection.process_data_events(time_limit=_REFRESH_SECONDS)
-        except ChannelClosedByBroker:
-            # pika reports each closed channel here again, also one that only asked for a missing queue.
-            if self._channel.is_closed:
-                raise
+        received = self._channel.take(_REFRESH_SECONDS)
+        while received is not None:
+            self._receive(received)
+            received = self._channel.take(0)
         while self._received:
             self._record(*self._received.popitem())
 
-    def _receive(
-        self, shop_id: ShopId, _channel: object, method: Basic.Deliver, _: object, body: bytes
-    ) -> None:
-        event_ids = self._received[shop_id][cast("int", method.delivery_tag)] = read_event_ids(body)
+    def _receive(self, received: Received) -> None:
+        shop_id = self._shop_by_queue[received.queue]
+        event_ids = self._received[shop_id][received.tag] = read_event_ids(received.body)
         if not event_ids:
             log.warning("webhook_message_unreadable", shop=shop_id)
 
@@ -183,20 +169,17 @@ class _Consumer:
         self._wake(shop_id)
         if not is_recorded:
             self._unsubscribe(shop_id)
-        with time_limit(self._connection, _BROKER_SECONDS):
-            for tag in messages:
-                if is_recorded:
-                    self._channel.basic_ack(tag)
-                else:
-                    self._channel.basic_nack(tag, requeue=True)
+        for tag in messages:
+            if is_recorded:
+                self._channel.basic_ack(tag)
+            else:
+                self._channel.basic_nack(tag, requeue=True)
 
     def _refresh(self) -> None:
         """Follow changes of endpoints, and look at the queues whose turn it is."""
         shops = poll(self._engine, store.find_endpoints).keys()
-        # The broker cancels the consumers of a deleted queue.
-        active = set(self._channel.consumer_tags)
         for shop_id, tag in list(self._consumer_tags.items()):
-            if shop_id not in shops or tag not in active:
+            if shop_id not in shops or tag not in self._channel.consumer_tags:
                 self._unsubscribe(shop_id)
         deadline = time.monotonic() + _REFRESH_SECONDS / 2
         for shop_id in sorted(shops, key=lambda shop_id: self._look_at.get(shop_id, 0.0)):
@@ -207,18 +190,16 @@ class _Consumer:
     def _look(self, shop_id: ShopId) -> float:
         """Subscribe to a shop's queue, or check for missed events; return the seconds until the next look."""
         queue = shop_queue(shop_id)[0].name
-        with time_limit(self._connection, _BROKER_SECONDS):
-            try:
-                ready = self._looking.queue_declare(queue, passive=True).method.message_count
-            except ChannelClosedByBroker as error:
-                log.warning("webhook_queue_unavailable", queue=queue, code=error.reply_code)
-                self._looking = self._connection.channel()
-                return _LOOK_AGAIN_SECONDS
-            if shop_id not in self._consumer_tags:
-                self._consumer_tags[shop_id] = self._channel.basic_consume(
-                    queue, partial(self._receive, shop_id)
-                )
-                return _REFRESH_SECONDS
+        try:
+            # A missing queue closes the channel that asks for it, which must not be that of all consumers.
+            ready = self._connection.shared_channel().queue_declare(queue, passive=True).method.message_count
+        except ChannelClosedByBroker as error:
+            log.warning("webhook_queue_unavailable", queue=queue, code=error.reply_code)
+            return _LOOK_AGAIN_SECONDS
+        if shop_id not in self._consumer_tags:
+            self._shop_by_queue[queue] = shop_id
+            self._consumer_tags[shop_id] = self._channel.consume(queue)
+            return _REFRESH_SECONDS
         if ready:
             return _LOOK_AGAIN_SECONDS
         has_more = check_for_missed(self._engine, shop_id)
@@ -227,6 +208,5 @@ class _Consumer:
     def _unsubscribe(self, shop_id: ShopId) -> None:
         self._look_at.pop(shop_id, None)
         tag = self._consumer_tags.pop(shop_id, None)
-        if tag is not None and tag in self._channel.consumer_tags:
-            with time_limit(self._connection, _BROKER_SECONDS):
-                self._channel.basic_cancel(tag)
+        if tag is not None:
+            self._channel.cancel(tag)

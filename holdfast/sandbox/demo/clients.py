@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from types import TracebackType
-from typing import Any, Self, cast
+from typing import Any, Self
 
 import httpx
 import pika
@@ -27,6 +27,7 @@ from pika.exceptions import AMQPError
 from holdfast.sandbox.demo.errors import DemoFailed
 from holdfast.sandbox.demo.scenario import BankBehaviour, DemoOrder, Seller, Withdrawal
 from infra.rabbitmq.amqp import parse_broker_url
+from infra.rabbitmq.connection import BrokerConnection
 
 INBOUND = "holdfast.inbound"
 SINGLE = "application/cloudevents+json"
@@ -157,19 +158,17 @@ class Publisher:
         self._sign = sign
 
     def __enter__(self) -> Self:
-        self._connection = pika.BlockingConnection(parse_broker_url(self._broker_url))
+        self._connection = BrokerConnection(parse_broker_url(self._broker_url))
         self._channel = self._connection.channel()
-        self._channel.confirm_delivery()
         return self
 
     def __exit__(
         self, _type: type[BaseException] | None, _error: BaseException | None, _trace: TracebackType | None
     ) -> None:
-        if self._connection.is_open:
-            self._connection.close()
+        self._connection.close()
 
     def send(self, message: Message) -> None:
-        """Publish and wait for the confirm; pika raises if the broker refuses or can't route it."""
+        """Publish and wait for the confirm; raises if the broker refuses or can't route it."""
         timestamp = str(int(time.time()))
         content = f"{message.message_id}.{timestamp}.".encode() + message.body
         self._channel.basic_publish(
@@ -286,16 +285,14 @@ class EventReader(threading.Thread):
         self.join(timeout=5)
 
     def _read(self) -> None:
-        connection = pika.BlockingConnection(parse_broker_url(self._broker_url))
-        channel = connection.channel()
-        channel.basic_qos(prefetch_count=200)
-        for method, properties, body in channel.consume(self._queue, inactivity_timeout=_READ_SECONDS):
-            if method is not None and properties is not None and body is not None:
-                self._take(properties, body)
-                channel.basic_ack(cast("int", method.delivery_tag))
-            if self._stopping.is_set():
-                break
-        connection.close()
+        with BrokerConnection(parse_broker_url(self._broker_url)) as connection:
+            channel = connection.channel()
+            channel.basic_qos(prefetch_count=200)
+            channel.consume(self._queue)
+            while not self._stopping.is_set():
+                if received := channel.take(_READ_SECONDS):
+                    self._take(received.properties, received.body)
+                    channel.basic_ack(received.tag)
 
     def _take(self, properties: pika.BasicProperties, body: bytes) -> None:
         if not self._is_authentic(properties.headers or {}, body):

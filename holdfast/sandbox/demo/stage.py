@@ -17,7 +17,6 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Annotated, Any, Self
 
-import pika
 import psycopg
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pika.exceptions import AMQPError
@@ -41,6 +40,7 @@ from infra.database_hosts import check_database_url, conninfo_of
 from infra.files import read_json_object, write_whole
 from infra.postgres.session import connection_arguments, prepare_sessions
 from infra.rabbitmq.amqp import BadBrokerUrl, parse_broker_url
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from infra.settings import PUBLIC_SCHEMA, PausePayoutsOn, read_schema
@@ -409,10 +409,9 @@ class Stage:
         shops.
         """
         if _BROKER_VARIABLE in self.given and _DATABASE_VARIABLE not in self.given and self._registered:
-            connection = pika.BlockingConnection(parse_broker_url(self.given[_BROKER_VARIABLE]))
-            for shop_id in self._registered:
-                connection.channel().queue_delete(f"events.{shop_id}")
-            connection.close()
+            with BrokerConnection(parse_broker_url(self.given[_BROKER_VARIABLE])) as connection:
+                for shop_id in self._registered:
+                    connection.shared_channel().queue_delete(f"events.{shop_id}")
 
     def _remove(self) -> None:
         if self.folder.exists():
@@ -447,16 +446,13 @@ def _day_of(database_url: str, schema: str) -> int | None:
 
 def _has_workers(broker_url: str) -> bool:
     try:
-        connection = pika.BlockingConnection(parse_broker_url(broker_url))
+        connection = BrokerConnection(parse_broker_url(broker_url))
     except BadBrokerUrl as error:
         raise DemoFailed(str(error)) from None
     except (AMQPError, OSError) as error:
         raise DemoFailed(f"{_BROKER_VARIABLE}: can't connect ({type(error).__name__})") from error
-    try:
+    with connection:
         [look] = look_at_queues(connection, [PAYMENT_INTAKE])
-    finally:
-        if connection.is_open:
-            connection.close()
     match look:
         case Seen():
             return look.consumers > 0

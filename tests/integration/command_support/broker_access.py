@@ -6,15 +6,14 @@ from typing import Any
 
 import pika
 
+from infra.rabbitmq.connection import BrokerConnection
+
 
 @contextmanager
 def channel(broker_url: str) -> Iterator[Any]:
-    connection = pika.BlockingConnection(pika.URLParameters(broker_url))
+    connection = BrokerConnection(pika.URLParameters(broker_url))
     try:
-        opened = connection.channel()
-        # Without confirms, a queue's depth may not count a published message yet.
-        opened.confirm_delivery()
-        yield opened
+        yield connection.channel()
     finally:
         connection.close()
 

@@ -25,6 +25,7 @@ from holdfast_client import Consumer, Publisher, Refused, SigningKey
 from holdfast_client.events import parse_events
 from holdfast_client.subscription import Subscription
 from infra.rabbitmq.access import shop_user
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.topology import shop_queue
 from schemas.inbound import INBOUND, validate_data
 from tests.chaos.cables import Cable
@@ -57,9 +58,8 @@ class ShopQueue:
 
     @contextmanager
     def channel(self):
-        with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
+        with BrokerConnection(pika.URLParameters(self.url)) as connection:
             channel = connection.channel()
-            channel.confirm_delivery()
             yield channel
 
     def put(self, *messages, key=KEY, type_="order.funded"):

@@ -190,7 +190,6 @@ def check_as_an_operator(machine):
             lambda channel: channel.basic_publish("holdfast.inbound", "order.paid", b"{}"),
         ):
             channel = connection.channel()
-            channel.confirm_delivery()
             with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
                 attempt(channel)
 

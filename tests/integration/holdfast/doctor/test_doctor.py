@@ -11,7 +11,7 @@ from uuid import uuid4
 
 import psycopg
 import pytest
-from pika.adapters.blocking_connection import BlockingChannel
+from pika.adapters.thread_safe_connection import Channel
 from pika.exceptions import ChannelClosedByBroker
 from sqlalchemy import Engine, text
 
@@ -126,7 +126,7 @@ def test_stuck_deferred_command_is_reported_with_the_awaited_queue_and_consumer(
     try:
         missing = examine(cli)["deferred work"]
         with channel(broker_url) as hung:
-            hung.basic_consume("payment.bank", lambda *_: None)
+            hung.consume("payment.bank")
             silent = examine(cli)["deferred work"]
     finally:
         with engine.begin() as connection:
@@ -355,7 +355,7 @@ def test_small_shop_backlog_is_shown_including_unacknowledged_messages(
         for _ in range(3):
             open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
         wait_until(lambda: f"3 wait in events.{shop}, which has no consumer" in detail(), log=detail)
-        open_channel.basic_consume(f"events.{shop}", lambda *_: None)
+        open_channel.consume(f"events.{shop}")
         wait_until(lambda: shop not in detail(), log=detail)
         assert "unacknowledged messages are not counted" in detail()
         monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", test_servers.rabbitmq.management_url)
@@ -371,14 +371,14 @@ def test_denied_queue_access_is_reported_with_a_remedy(
     assert (
         cli("shop", "create", *PLAIN, shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
     )
-    declare = BlockingChannel.queue_declare
+    declare = Channel.queue_declare
 
     def refuse(channel: Any, queue: str, *, passive: bool = False, **others: Any) -> Any:
         if passive and queue in {"escrow.hold", f"events.{shop}"}:
             raise ChannelClosedByBroker(403, f"ACCESS_REFUSED - {queue}")
         return declare(channel, queue, passive=passive, **others)
 
-    monkeypatch.setattr(BlockingChannel, "queue_declare", refuse)
+    monkeypatch.setattr(Channel, "queue_declare", refuse)
     checks = examine(cli)
     for line, queue in (("workers", "escrow.hold"), ("shops", f"events.{shop}")):
         assert checks[line]["detail"] == f"the broker denies access to {queue} (ACCESS_REFUSED - {queue})"

@@ -24,6 +24,7 @@ from holdfast.sandbox.installation import DATABASE, Installation
 from holdfast.sandbox.services import services_in
 from infra.crypto.page_keys import public_page_key
 from infra.database_hosts import conninfo_of
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from tests.workflow_support.child_processes import wait_until
@@ -284,7 +285,7 @@ def test_simulated_shop_has_only_a_shops_permissions(
 ) -> None:
     installation.run_command("shop", "create", *PLAIN, "acme")
     for url in (installation.shops_broker_url, installation.shop_broker_url("acme")):
-        connection = pika.BlockingConnection(pika.URLParameters(url))
+        connection = BrokerConnection(pika.URLParameters(url))
         try:
             _publish(connection, INBOUND_EXCHANGE, "order.paid")
             connection.channel().basic_get("events.acme")
@@ -297,14 +298,13 @@ def test_simulated_shop_has_only_a_shops_permissions(
             connection.close()
 
 
-def _is_refused(what: Callable[[Any], object], connection: pika.BlockingConnection) -> None:
+def _is_refused(what: Callable[[Any], object], connection: BrokerConnection) -> None:
     with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
         what(connection.channel())
 
 
-def _publish(connection: pika.BlockingConnection, exchange: str, key: str) -> None:
+def _publish(connection: BrokerConnection, exchange: str, key: str) -> None:
     channel = connection.channel()
-    channel.confirm_delivery()
     channel.basic_publish(exchange, key, b"not signed", mandatory=True)
 
 

@@ -17,6 +17,7 @@ from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
 from holdfast.sandbox.full_disk import guard_servers
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.services import services_in, start_services
+from infra.rabbitmq.connection import BrokerConnection
 
 
 @pytest.fixture
@@ -45,8 +46,8 @@ def test_vhosts_do_not_see_each_others_queues(make_vhost: Callable[[], str]) -> 
     first = make_vhost()
     second = make_vhost()
     queue = f"mine-{secrets.token_hex(4)}"
-    first_connection = pika.BlockingConnection(pika.URLParameters(first))
-    second_connection = pika.BlockingConnection(pika.URLParameters(second))
+    first_connection = BrokerConnection(pika.URLParameters(first))
+    second_connection = BrokerConnection(pika.URLParameters(second))
     try:
         first_connection.channel().queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
         with pytest.raises(ChannelClosedByBroker, match="NOT_FOUND"):
@@ -59,7 +60,7 @@ def test_vhosts_do_not_see_each_others_queues(make_vhost: Callable[[], str]) -> 
 def test_broker_refuses_a_wrong_password(broker_url: str) -> None:
     forged = re.sub(r"(?<=:)[^:@/]+(?=@)", "wrong", broker_url)
     with pytest.raises(AMQPConnectionError):
-        pika.BlockingConnection(pika.URLParameters(forged))
+        BrokerConnection(pika.URLParameters(forged))
 
 
 def test_database_refuses_a_wrong_password(blank_database_url: str) -> None:

@@ -4,6 +4,7 @@ import pika
 import pytest
 
 from infra.rabbitmq import declaring, topology
+from infra.rabbitmq.connection import BrokerConnection
 from tests.integration.infra.rabbitmq.rabbitmq_support import DAY_SECONDS
 
 
@@ -19,7 +20,7 @@ def url(applied_url: str) -> Iterator[str]:
     """A vhost with the whole topology and no message in it."""
     yield applied_url
     touched = False
-    connection = pika.BlockingConnection(pika.URLParameters(applied_url))
+    connection = BrokerConnection(pika.URLParameters(applied_url))
     channel = connection.channel()
     for queue in topology.topology(DAY_SECONDS).queues:
         try:

@@ -18,8 +18,8 @@ from dramatiq import Worker
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from infra.rabbitmq.batches import BatchHandler
 from infra.rabbitmq.broker import HoldfastBroker
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import Delivery, Failure
-from infra.rabbitmq.pika_internals import server_properties
 from infra.rabbitmq.publisher import Publisher
 from tests.workflow_support import child_processes
 
@@ -36,21 +36,19 @@ NUMBERS = [str(number).encode() for number in range(300)]
 @contextmanager
 def amqp(url: str) -> Iterator[Any]:
     """A channel with confirms, as any client would open it."""
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     try:
         channel = connection.channel()
-        channel.confirm_delivery()
         yield channel
     finally:
-        if connection.is_open:
-            connection.close()
+        connection.close()
 
 
 def broker_version(url: str) -> tuple[int, ...]:
     """Return major and minor version, for a test that says what each version does."""
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     try:
-        return tuple(map(int, str(server_properties(connection)["version"]).split(".")[:2]))
+        return tuple(map(int, str(connection.server_properties["version"]).split(".")[:2]))
     finally:
         connection.close()
 
@@ -126,7 +124,11 @@ def send(
     with amqp(url) as channel:
         for body in bodies:
             channel.basic_publish(
-                exchange, routing_key, body, pika.BasicProperties(delivery_mode=2, **properties), mandatory
+                exchange,
+                routing_key,
+                body,
+                pika.BasicProperties(delivery_mode=2, **properties),
+                mandatory=mandatory,
             )
 
 

@@ -10,6 +10,7 @@ import pytest
 from prometheus_client import REGISTRY
 
 from infra.rabbitmq import declaring, kept_inbound, topology
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.kept_inbound import KeptReader, StreamSilent
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY, KeptInbound
 from schemas.envelope import size_before_truncation
@@ -28,10 +29,9 @@ def url(fresh_url: str) -> str:
 
 
 def publish(url: str, key: str, *bodies: bytes, exchange: str = "holdfast.inbound") -> None:
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     try:
         channel = connection.channel()
-        channel.confirm_delivery()
         properties = pika.BasicProperties(
             content_type="application/cloudevents+json", headers={"webhook-id": "w"}, message_id="m"
         )
@@ -42,7 +42,7 @@ def publish(url: str, key: str, *bodies: bytes, exchange: str = "holdfast.inboun
 
 
 def depth(url: str, queue: str) -> int:
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     try:
         return int(connection.channel().queue_declare(queue, passive=True).method.message_count)
     finally:
@@ -152,7 +152,7 @@ def test_message_without_its_work_queue_is_both_quarantined_and_retained(url: st
     The copy in the stream must not make the broker treat the message as routed, or it would never
     reach quarantine.
     """
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     connection.channel().queue_delete("payment.intake")
     connection.close()
     publish(url, "order.paid", b"{}")
@@ -169,7 +169,7 @@ def test_replayed_messages_are_not_stored_again(url: str) -> None:
 def test_upgrading_old_bindings_adds_the_stream_without_duplicating_messages(fresh_url: str) -> None:
     """In the topology of 0.1.0, work queues are bound directly to the inbound exchange."""
     declaring.apply(fresh_url, 1, None)
-    connection = pika.BlockingConnection(pika.URLParameters(fresh_url))
+    connection = BrokerConnection(pika.URLParameters(fresh_url))
     channel = connection.channel()
     channel.exchange_unbind(topology.ROUTING_EXCHANGE, topology.INBOUND_EXCHANGE, "#")
     channel.exchange_delete(topology.ROUTING_EXCHANGE)
@@ -258,7 +258,7 @@ def test_stream_truncated_by_size_exports_a_retention_shortfall(url: str) -> Non
 @pytest.mark.release
 def test_a_stream_that_cannot_be_read_exports_no_age(url: str) -> None:
     assert None not in coverage(url, KEPT_FOR_A_DAY)
-    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
+    with BrokerConnection(pika.URLParameters(url)) as connection:
         connection.channel().queue_delete(KEPT_FOR_A_DAY.queue.name)
     assert coverage(url, KEPT_FOR_A_DAY) == [None, None]
     with pytest.raises(RoundFailed):

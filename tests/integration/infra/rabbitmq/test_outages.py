@@ -15,6 +15,7 @@ from structlog.testing import capture_logs
 from infra.rabbitmq import consumer as consumer_module
 from infra.rabbitmq import declaring, leases, topology
 from infra.rabbitmq import session as session_module
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import Delivery
 from tests.integration.infra.rabbitmq.rabbitmq_support import (
     Broken,
@@ -312,13 +313,12 @@ def test_rejection_by_middleware_requeues_the_message_and_fails_the_process(url:
 
 def _die_while_holding(url: str, messages: int) -> None:
     """Receive messages and disconnect as a killed worker does, which raises their delivery counts."""
-    connection = pika.BlockingConnection(pika.URLParameters(url))
+    connection = BrokerConnection(pika.URLParameters(url))
     channel = connection.channel()
     channel.basic_qos(prefetch_count=messages)
-    held: list[int] = []
-    channel.basic_consume("escrow.hold", lambda _c, method, _p, _b: held.append(method.delivery_tag))
-    while len(held) < messages:
-        connection.process_data_events(time_limit=1)
+    channel.consume("escrow.hold")
+    for _ in range(messages):
+        assert channel.take(60)
     connection.close()
 
 

@@ -9,9 +9,7 @@ import pytest
 
 from infra.rabbitmq import leases, publisher
 from infra.rabbitmq import session as session_module
-from infra.rabbitmq.amqp import connect
 from infra.rabbitmq.messages import PublishOutcome
-from infra.rabbitmq.pika_internals import time_limit
 from infra.rabbitmq.probes import UNCOUNTED, Probe, probe_message
 from infra.rabbitmq.session import Session
 from tests.integration.infra.rabbitmq.rabbitmq_support import (
@@ -182,15 +180,3 @@ def test_a_publisher_that_gets_no_confirm_reconnects(url, monkeypatch):
         monkeypatch.undo()
         cable.silent = False
         assert sender.publish([message], timeout_s=30) == [PublishOutcome.CONFIRMED]
-
-
-def test_a_blocking_call_ends_at_its_time_limit(url):
-    with Cable(url) as cable:
-        connection = connect(cable.url, name="test")
-        with time_limit(connection, 30):
-            channel = connection.channel()
-        cable.silent = True
-        with pytest.raises(TimeoutError, match="did not answer"), time_limit(connection, 0.2):
-            channel.basic_get(QUEUE)
-        with pytest.raises(pika.exceptions.ConnectionWrongStateError):
-            connection.channel()

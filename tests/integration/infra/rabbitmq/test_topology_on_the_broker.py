@@ -1,6 +1,6 @@
 import pika
 import pytest
-from pika.adapters.blocking_connection import BlockingChannel
+from pika.adapters.thread_safe_connection import Channel
 from pika.exceptions import ConnectionClosedByBroker
 
 from infra.rabbitmq import declaring, topology
@@ -18,7 +18,7 @@ def test_topology_applied_twice_passes_verification(fresh_url: str) -> None:
 def test_queue_declaration_without_a_leader_is_retried_a_limited_number_of_times(
     fresh_url, monkeypatch, failures
 ):
-    queue_declare = BlockingChannel.queue_declare
+    queue_declare = Channel.queue_declare
     left = iter(range(1, failures + 1))
 
     def time_out_first(*arguments, **options):
@@ -26,7 +26,7 @@ def test_queue_declaration_without_a_leader_is_retried_a_limited_number_of_times
             raise ConnectionClosedByBroker(541, "INTERNAL_ERROR - Cannot declare: cluster_not_formed")
         return queue_declare(*arguments, **options)
 
-    monkeypatch.setattr(BlockingChannel, "queue_declare", time_out_first)
+    monkeypatch.setattr(Channel, "queue_declare", time_out_first)
     queue, _binding = topology.shop_queue("acme")
     wanted = topology.Topology(exchanges=(), queues=(queue,), bindings=())
     if failures > 1:

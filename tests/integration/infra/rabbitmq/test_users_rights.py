@@ -1,7 +1,6 @@
 """RabbitMQ permissions: each user logs in and is refused everything outside its role."""
 
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -17,6 +16,7 @@ from holdfast.sandbox.demo.stage import _has_workers
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from infra.rabbitmq import access
 from infra.rabbitmq.access import BrokerUser
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.declaring import apply, declare_shop_queue
 from infra.rabbitmq.queue_depth import QueueDepth
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY, WORK_QUEUES, Drift
@@ -136,7 +136,7 @@ def test_topic_permissions_lost_with_a_redeclared_exchange_are_reported(
     broker.load(access.user_definitions([bank], gate.vhost, {bank.name: "x" * 20}))
     differing = partial(_users_with_other_rights, gate.owner_url, broker.management_url)
     assert differing() == []
-    with closing(pika.BlockingConnection(pika.URLParameters(gate.owner_url))) as connection:
+    with BrokerConnection(pika.URLParameters(gate.owner_url)) as connection:
         connection.channel().exchange_delete("holdfast.inbound")
     assert apply(gate.owner_url, DAY_SECONDS) == ["holdfast.inbound"]
     admitted = (*access.installation_users(), SHOP_USER, access.bank_user(BANK))
@@ -273,7 +273,7 @@ def test_webhooks_user_may_only_read_shop_queues(gate: Gate) -> None:
 
 def consumes_inbound_stream(channel: Any) -> None:
     channel.basic_qos(prefetch_count=1)
-    channel.basic_consume(KEPT_FOR_A_DAY.queue.name, lambda *_: None, arguments={"x-stream-offset": "next"})
+    channel.consume(KEPT_FOR_A_DAY.queue.name, arguments={"x-stream-offset": "next"})
 
 
 @pytest.mark.parametrize("worker", WORKERS)
@@ -332,7 +332,7 @@ def test_user_without_a_password_cannot_log_in(gate: Gate) -> None:
             pika.PlainCredentials(gate.name(nobody), password),
         )
         with pytest.raises(pika.exceptions.ProbableAuthenticationError):
-            pika.BlockingConnection(parameters)
+            BrokerConnection(parameters)
 
 
 def test_shop_and_worker_users_cannot_use_the_management_api(gate: Gate, test_servers: Any) -> None:

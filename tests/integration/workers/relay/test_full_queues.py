@@ -15,6 +15,7 @@ from infra.crypto.signatures import Signer
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.postgres.clock import DatabaseClock
 from infra.rabbitmq import declaring
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
 from infra.rabbitmq.publisher import Publisher
 from tests.workflow_support.events import fresh
@@ -124,9 +125,8 @@ def relay(database_url: str, broker_url: str) -> Iterator[Relay]:
         outbox_retention_seconds=86_400,
         retain_traces_days=90,
     )
-    connection = pika.BlockingConnection(pika.URLParameters(broker_url))
+    connection = BrokerConnection(pika.URLParameters(broker_url))
     channel = connection.channel()
-    channel.confirm_delivery()
     yield Relay(
         SimpleNamespace(engine=engine, outbox=outbox, settings=settings),
         engine,

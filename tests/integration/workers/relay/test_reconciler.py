@@ -5,7 +5,7 @@ from unittest import mock
 
 import pika.exceptions
 import pytest
-from pika.adapters.blocking_connection import BlockingChannel
+from pika.adapters.thread_safe_connection import Channel
 from sqlalchemy.exc import ProgrammingError
 from structlog.testing import capture_logs
 
@@ -284,7 +284,7 @@ def test_queue_depth_check_raises_for_refused_access_but_not_for_missing_queues(
     """
     reply = pika.exceptions.ChannelClosedByBroker(403, "ACCESS_REFUSED")
     with (
-        mock.patch.object(BlockingChannel, "queue_declare", side_effect=reply),
+        mock.patch.object(Channel, "queue_declare", side_effect=reply),
         pytest.raises(DepthRefused, match=r"escrow\.hold: ACCESS_REFUSED"),
     ):
         QueueDepth(broker_url)("escrow.hold")

@@ -18,6 +18,7 @@ from infra.messaging.outbox import delete_published
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.postgres.clock import DatabaseClock
 from infra.rabbitmq import declaring
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.publisher import Publisher
 from workers.messages import CollectReturns
 from workers.relay.loops import publish_commands
@@ -49,18 +50,18 @@ def a_relay(database_url: str, broker_url: str) -> Iterator[Any]:
 
 
 def read_all(broker_url: str, queue: str, count: int) -> list[bytes]:
-    connection = pika.BlockingConnection(pika.URLParameters(broker_url))
+    connection = BrokerConnection(pika.URLParameters(broker_url))
     try:
         channel = connection.channel()
         channel.basic_qos(prefetch_count=500)
         bodies = []
-        for method, _, body in channel.consume(queue, inactivity_timeout=20):
-            assert method is not None, f"{len(bodies)} of {count} came"
-            channel.basic_ack(method.delivery_tag)
-            bodies.append(body)
-            if len(bodies) == count:
-                return bodies
-        raise AssertionError
+        channel.consume(queue)
+        while len(bodies) < count:
+            received = channel.take(20)
+            assert received is not None, f"{len(bodies)} of {count} came"
+            channel.basic_ack(received.tag)
+            bodies.append(received.body)
+        return bodies
     finally:
         connection.close()
 

@@ -14,6 +14,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from infra.messaging.outbox import StoredEvent, write_events
 from infra.postgres.roles import role_name
 from infra.rabbitmq import declaring
+from infra.rabbitmq.connection import BrokerConnection
 from tests.integration.holdfast.approvals import staff as staff_module
 from tests.integration.holdfast.approvals.conftest import staff
 from tests.workflow_support.child_processes import start_process, wait_until
@@ -118,7 +119,6 @@ class WebhookShop:
     def publish(self, body):
         with self.broker() as connection:
             channel = connection.channel()
-            channel.confirm_delivery()
             channel.basic_publish("", self.queue, json.dumps(body).encode(), mandatory=True)
 
     def emit(self, count=1, **options):
@@ -127,7 +127,7 @@ class WebhookShop:
         return ids
 
     def broker(self):
-        return pika.BlockingConnection(pika.URLParameters(self.broker_url))
+        return BrokerConnection(pika.URLParameters(self.broker_url))
 
     def queue_state(self):
         """Return the numbers of ready messages and of consumers."""

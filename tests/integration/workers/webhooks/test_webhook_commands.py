@@ -78,7 +78,7 @@ def test_production_webhook_needs_https_and_approval_and_never_records_the_secre
     seen = staff.run(staff.ben, "proposal", "show", number).out
     seen += staff.browser(staff.ben).read(f"/proposal?id={number}")
     with shop.broker() as connection:
-        connection.channel().basic_consume(shop.queue, lambda *_: None)
+        connection.channel().consume(shop.queue)
         assert "has another consumer" in staff.run(staff.ben, "proposal", "approve", number).err
     seen += staff.run(staff.ben, "proposal", "approve", number).out
     assert URL in seen

@@ -292,7 +292,7 @@ def test_missing_queue_blocks_no_other_shop_and_is_consumed_when_redeclared(a_sh
 def test_amqp_consumer_beside_a_webhook_is_refused_or_reported(a_shop):
     shop = a_shop()
     with shop.broker() as connection:
-        connection.channel().basic_consume(shop.queue, lambda *_: None)
+        connection.channel().consume(shop.queue)
         refused = shop.run("set", "--url", shop.receiver.url)
     assert refused.exit_code == 1
     assert refused.out == ""
@@ -302,7 +302,7 @@ def test_amqp_consumer_beside_a_webhook_is_refused_or_reported(a_shop):
     shop.connect("--type", "order.held")
     assert [finding.level for finding in check_webhooks()] == ["ok"]
     with shop.broker() as connection:
-        connection.channel().basic_consume(shop.queue, lambda *_: None)
+        connection.channel().consume(shop.queue)
         assert [(finding.level, shop.queue in finding.detail) for finding in check_webhooks()] == [
             ("warning", True)
         ]

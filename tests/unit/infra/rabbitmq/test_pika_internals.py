@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pika
 import pytest
-from pika.adapters.utils import io_services_utils
 
 from infra.rabbitmq import pika_internals
 from infra.rabbitmq.pika_internals import FIRST_UNTRIED_VERSION, OLDEST_VERSION, version_problem
@@ -95,12 +94,3 @@ def test_private_pika_attributes_are_used_in_only_one_module() -> None:
     uses_by_path = {path: list(private_uses(path)) for path in paths}
     uses = {path: found for path, found in uses_by_path.items() if found}
     assert list(uses) == [SEAM], uses
-
-
-def test_pika_transports_still_have_the_max_recv_bytes_attribute() -> None:
-    """
-    Holdfast overrides this private attribute because pika has no setting for the read size. If pika
-    renamed the attribute, receiving would become slow without any error.
-    """
-    for transport in (io_services_utils._AsyncPlaintextTransport, io_services_utils._AsyncSSLTransport):
-        assert transport._MAX_RECV_BYTES > 0

@@ -40,7 +40,7 @@ def reported(definition=None, *, ticktime=None, requeue_seconds=DEFAULT_REQUEUE_
     ],
 )
 def test_rabbitmq_4_2_6_and_4_3_0_are_refused(version, is_refused):
-    connection = SimpleNamespace(_impl=SimpleNamespace(server_properties={"version": version}))
+    connection = SimpleNamespace(server_properties={"version": version})
     expected = [Drift.BROKER_REFUSED] if is_refused else []
     assert [finding.drift for finding in _version_findings(connection)] == expected
 

@@ -18,6 +18,7 @@ from sqlalchemy.exc import OperationalError
 from infra.messaging.queue_progress import store_report
 from infra.postgres.engine import create_database_engine, read_now
 from infra.rabbitmq import declaring
+from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.kept_inbound import KeptReader
 from infra.rabbitmq.probes import Probe, ProbeReport
 from infra.rabbitmq.publisher import Publisher
@@ -65,9 +66,8 @@ class Site:
         return event_id
 
     def publish_body(self, type_: str, body: bytes, headers: dict[str, str] | None = None) -> None:
-        with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(self.broker_url)) as connection:
             channel = connection.channel()
-            channel.confirm_delivery()
             properties = pika.BasicProperties(
                 content_type="application/cloudevents+json", message_id="m", headers=headers
             )
@@ -116,7 +116,7 @@ class Site:
     def replayed(self, wanted: int) -> list[str]:
         """Replay from now, with no margin; return the published ids, or the bodies of unreadable messages."""
         now = self.time_after_all_messages()
-        with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(self.broker_url)) as connection:
             connection.channel().queue_purge(_QUEUE)
         with self.engine.begin() as connection:
             assert replays.ask_for_replay(connection, since=now, asked_by="ada", why="restored")
@@ -131,12 +131,12 @@ class Site:
         return self._fetch()
 
     def _count(self, queue: str = _QUEUE) -> int:
-        with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(self.broker_url)) as connection:
             return int(connection.channel().queue_declare(queue, passive=True).method.message_count)
 
     def resume_replay(self, queue: str = _WITHDRAWALS, *, next_offset: int = 1) -> str:
         """Resume at an offset, as another relay left it; return the pass in which a message is queued."""
-        with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(self.broker_url)) as connection:
             connection.channel().queue_purge(queue)
         with self.engine.begin() as connection:
             since = datetime.now(UTC) - timedelta(hours=1)
@@ -163,7 +163,7 @@ class Site:
 
     def _fetch(self) -> list[str]:
         found: list[str] = []
-        with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
+        with BrokerConnection(pika.URLParameters(self.broker_url)) as connection:
             channel = connection.channel()
             while (got := channel.basic_get(_QUEUE, auto_ack=True))[2] is not None:
                 found.append(json.loads(got[2])["id"] if got[2].endswith(b"}") else got[2].decode())
