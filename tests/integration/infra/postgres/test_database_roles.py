@@ -114,6 +114,7 @@ def test_grants_list_exactly_the_existing_tables_and_views() -> None:
         "bound_uses",
         "proven_marks",
         "audit_failures",
+        "pause_causes",
     }
     only_operators |= {"seller_payouts", "transfer_reviews"}
     assert {*metadata.tables} - used <= only_operators, "a table that no worker may use: name it here"

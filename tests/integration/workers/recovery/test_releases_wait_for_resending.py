@@ -4,8 +4,10 @@ from contextlib import ExitStack
 from datetime import timedelta
 
 import pytest
+from sqlalchemy import text
 
 from accounting.journal.postings import SellerCurrency
+from infra.postgres.roles import grant_roles, role_name
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, resolved
 from tests.integration.workers.recovery.database_copies import declare_marks, losses
 from tests.workflow_support.commands import execute
@@ -14,7 +16,8 @@ from tests.workflow_support.shops import HandlerShop
 from workers.escrow.holds.overdue_store import has_due_holds
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.recovery.commands import DeclareDataLoss, RequestReplay
-from workers.recovery.data_loss_store import end_losses
+from workers.recovery.data_loss_store import end_losses, record_loss
+from workers.recovery.high_water_store import Identity, find_server, write_mark
 
 
 class Restored:
@@ -118,6 +121,17 @@ def test_resent_dispute_finds_its_money_held(restored, steps):
 def test_loss_that_a_replay_can_repeat_pauses_no_release(restored):
     restored.fail_over()
     assert restored.release() == 90_00
+
+
+def test_relays_role_may_write_a_checkpoint_and_extend_a_pause(restored):
+    restored.pause()
+    with restored.engine.begin() as connection:
+        grant_roles(connection)
+        connection.execute(text(f"SET LOCAL ROLE {role_name('relay')}"))
+        server = find_server(connection)
+        write_mark(connection, server, Identity())
+        record_loss(connection, server, Identity(), [])
+    assert restored.harness.value("SELECT data_loss_at IS NOT NULL FROM release_pauses")
 
 
 def test_ending_the_data_loss_leaves_releases_paused(restored):
