@@ -350,8 +350,8 @@ def go_through(shell, commit):
 
 def read_pythons(shell):
     """Return the interpreters that Holdfast's processes run."""
-    processes = "pgrep --full '^/opt/holdfast/[^/ ]+/bin/python[^ ]* [^ ]+ worker '"
-    return set(shell.machine.run(f"for pid in $({processes}); do readlink /proc/$pid/exe; done").split())
+    pids = "systemctl show -P MainPID 'holdfast-*@*.service' --state=running"
+    return set(shell.machine.run(f"for pid in $({pids}); do readlink /proc/$pid/exe; done").split())
 
 
 def check_fetching(shell):
