@@ -55,6 +55,11 @@ class Migration:
 _TAKES_AWAY = re.compile(
     r"\b(DROP (TABLE|COLUMN|VIEW|FUNCTION|TRIGGER|INDEX|CONSTRAINT|TYPE|DEFAULT)|RENAME|SET NOT NULL)\b"
 )
+# Only the requests of the last days that have not expired, which `proposals_open_idx` finds.
+_OF_OPEN_PROPOSALS = re.compile(
+    r"UPDATE proposals SET .* WHERE state IN \('given', 'proposed', 'approved'\)"
+    r" AND expires_at > clock_timestamp\(\) AND "
+)
 # The only way to widen a check. Replaying a release's statements shows that it still admits their rows.
 _REPLACES_CHECK = re.compile(r"DROP CONSTRAINT (\S+), (?=ADD CONSTRAINT \1 CHECK\b)")
 # Older code is only slower without it. The names of unique indexes end in `_key`, but for these two.
@@ -157,7 +162,11 @@ _RULES: tuple[tuple[str, Callable[[_Facts], bool]], ...] = (
     ),
     (
         "changes rows of a big table in one go: fill in batches, outside of migrations",
-        lambda facts: facts.on_big and bool(re.match(r"(UPDATE|DELETE|TRUNCATE)\b", facts.sql)),
+        lambda facts: (
+            facts.on_big
+            and bool(re.match(r"(UPDATE|DELETE|TRUNCATE)\b", facts.sql))
+            and not _OF_OPEN_PROPOSALS.match(facts.sql)
+        ),
     ),
     (
         "locks a table on purpose",
