@@ -3,7 +3,6 @@
 import json
 import random
 import secrets
-import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -16,9 +15,10 @@ from urllib.parse import unquote, urlsplit
 import pika
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from measuring import MeasurementFailed
+from pika.adapters.thread_safe_connection import Channel
+from pika.spec import Basic
 
 from banks.publishing import BankEvent, sign_events
-from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
 from infra.rabbitmq.publisher import Publisher
 
@@ -150,24 +150,17 @@ class Answers:
 @contextmanager
 def reading(broker_url: str) -> Iterator[Answers]:
     """Consume the shop's queue in a thread."""
-    answers, stopping = Answers(), threading.Event()
+    answers = Answers()
 
-    def read() -> None:
-        with BrokerConnection(pika.URLParameters(broker_url)) as connection:
-            channel = connection.channel()
-            channel.basic_qos(prefetch_count=64)
-            channel.consume(SHOP_QUEUE)
-            while not stopping.is_set():
-                if received := channel.take(0.5):
-                    content = json.loads(received.body)
-                    for event in content if isinstance(content, list) else [content]:
-                        answers.note(event)
-                    channel.basic_ack(received.tag)
+    def note(channel: Channel, method: Basic.Deliver, _properties: object, body: bytes) -> None:
+        content = json.loads(body)
+        for event in content if isinstance(content, list) else [content]:
+            answers.note(event)
+        channel.basic_ack(method.delivery_tag)
 
-    thread = threading.Thread(target=read, daemon=True)
-    thread.start()
-    try:
+    # Not `BrokerConnection`: a comparison also runs this file beside releases that lack it.
+    with pika.Connection(pika.URLParameters(broker_url)) as connection:
+        channel = connection.channel(timeout=None)
+        channel.basic_qos(prefetch_count=64, timeout=None)
+        channel.basic_consume(SHOP_QUEUE, note, timeout=None)
         yield answers
-    finally:
-        stopping.set()
-        thread.join()
