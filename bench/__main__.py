@@ -110,7 +110,7 @@ def _part(name: str, results: Results) -> Iterator[None]:
         _progress(f"not measured: {error}; the logs are in {KEPT_LOGS}")
         results.failed.append(name)
     KEPT_LOGS.mkdir(parents=True, exist_ok=True)
-    _SAVED.write_text(f"{render(results)}\n", encoding="utf-8")
+    _SAVED.write_text(f"{render(results)}\n")
 
 
 @contextmanager

@@ -96,7 +96,7 @@ def _measure(holdfast: Holdfast, command: str, *arguments: str) -> Cost:
     orders, rows_before = _count(holdfast.owner, "payments"), _rows_read(holdfast.owner)
     environment = holdfast.installation.owner_environment()
     stopwatch = Stopwatch({"database": holdfast.system.pids["database"]})
-    with TemporaryFile("w+", encoding="utf-8") as output:
+    with TemporaryFile("w+") as output:
         process = subprocess.Popen(
             [sys.executable, *arguments], env=environment, stdout=output, stderr=output
         )

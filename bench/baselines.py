@@ -96,7 +96,7 @@ def _running_workers(framework: ModuleType) -> Iterator[int]:
         )
     try:
         deadline = time.monotonic() + _READY_SECONDS
-        while "ready" not in log.read_text(encoding="utf-8", errors="replace"):
+        while "ready" not in log.read_text(errors="replace"):
             if process.poll() is not None or time.monotonic() > deadline:
                 raise MeasurementFailed(f"{program} did not start, see {log}")
             time.sleep(0.1)

@@ -128,7 +128,7 @@ class Holdfast:
         lines = (
             json.loads(line)
             for log in self.installation.folders.log.glob("*.log")
-            for line in log.read_text(encoding="utf-8").splitlines()
+            for line in log.read_text().splitlines()
             if line.startswith("{") and '"level": "info"' not in line
         )
         return Counter(

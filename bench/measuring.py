@@ -56,7 +56,7 @@ def _read_stats() -> dict[int, list[str]]:
     stats = {}
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
-            fields = stat.read_text(encoding="utf-8", errors="replace").rpartition(")")[2]
+            fields = stat.read_text(errors="replace").rpartition(")")[2]
             stats[int(stat.parent.name)] = fields.split()
     return stats
 

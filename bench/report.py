@@ -94,7 +94,7 @@ def describe_commit() -> str:
 
 
 def _origin(results: Results) -> str:
-    cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
+    cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory_gib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     return (
         f"Measured by `{results.command}` at {results.commit} on {datetime.now(UTC):%Y-%m-%d}:"
@@ -199,9 +199,9 @@ def write_webhook_docs(results: Results) -> None:
 
 def _write_marked(marker: str, *, page: str, readme: str) -> None:
     for name, content in (("docs/internals/performance.md", page), ("README.md", readme)):
-        before, start, rest = (CHECKOUT / name).read_text(encoding="utf-8").partition(f"<!-- {marker} -->")
+        before, start, rest = (CHECKOUT / name).read_text().partition(f"<!-- {marker} -->")
         _, end, after = rest.partition(f"<!-- /{marker} -->")
-        (CHECKOUT / name).write_text(f"{before}{start}\n{content}\n{end}{after}", encoding="utf-8")
+        (CHECKOUT / name).write_text(f"{before}{start}\n{content}\n{end}{after}")
 
 
 def _slowest(pages: Sequence[PageTime]) -> list[PageTime]:

@@ -56,7 +56,7 @@ class _Account:
         content = _camt_053(orders, self._day, sequence=self._sequence, opening_minor=self._balance_minor)
         self._balance_minor += sum(order["amount"] for order in orders)
         path = self._folder / f"statement-{self._sequence}.xml"
-        path.write_text(content, encoding="utf-8")
+        path.write_text(content)
         path.move_into(self._folder / "in")
 
 

@@ -33,7 +33,7 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:  # noqa: ANN40
         page.meta["search"] = {"boost": _LOOK_UP_BOOST}
     if page.file.src_uri == _CHANGELOG_PAGE:
         page.meta["search"] = {"exclude": True}
-        return _CHANGELOG.read_text(encoding="utf-8").replace("](docs/", "](../")
+        return _CHANGELOG.read_text().replace("](docs/", "](../")
     folder = posixpath.dirname(page.file.src_uri) or "."
     return _CHANGELOG_LINK.sub(posixpath.relpath(_CHANGELOG_PAGE, folder), markdown)
 

@@ -81,4 +81,4 @@ def _add_class(
 
 
 if __name__ == "__main__":
-    MODULE.write_text(render(), encoding="utf-8")
+    MODULE.write_text(render())

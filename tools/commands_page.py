@@ -83,6 +83,6 @@ def summaries() -> str:
 
 
 if __name__ == "__main__":
-    cli.SUMMARIES.write_text(summaries(), encoding="utf-8")
+    cli.SUMMARIES.write_text(summaries())
     for file, generate in ((PAGE, with_table), (ROLES_PAGE, with_roles)):
-        file.write_text(generate(file.read_text(encoding="utf-8")), encoding="utf-8")
+        file.write_text(generate(file.read_text()))

@@ -77,6 +77,6 @@ if __name__ == "__main__":
     for old in (*DOCS.glob("schemas/*.json"), *DOCS.glob("examples/*.json")):
         old.unlink()
     for name, text in files.items():
-        (DOCS / name).write_text(text, encoding="utf-8")
+        (DOCS / name).write_text(text)
     for file, generate in PAGES.items():
-        file.write_text(generate(file.read_text(encoding="utf-8")), encoding="utf-8")
+        file.write_text(generate(file.read_text()))

@@ -70,7 +70,7 @@ def read_definitions(folder: Path = FOLDER) -> dict[str, str]:
     statements = {}
     for path in sorted(folder.glob("*/*.sql")):
         try:
-            template = Template(path.read_text(encoding="utf-8"), undefined=StrictUndefined)
+            template = Template(path.read_text(), undefined=StrictUndefined)
             expanded = template.render(vars(facts), comparable_sql=comparable_sql, kinds_sql=kinds_sql)
         except TemplateError as error:
             raise SystemExit(f"{path.name}: {error}") from None
@@ -128,9 +128,7 @@ def write_migration(name: str, changes: dict[str, str]) -> Path:
         statements += f'    """\n{escaped}\n""",\n'
     title = name.replace("_", " ").capitalize()
     path = revisions.MIGRATIONS / "versions" / f"{revision}_{name}.py"
-    path.write_text(
-        _MIGRATION.format(title=title, revision=revision, head=head, statements=statements), encoding="utf-8"
-    )
+    path.write_text(_MIGRATION.format(title=title, revision=revision, head=head, statements=statements))
     return path
 
 

@@ -16,7 +16,7 @@ _Entry = str | dict[str, str | list[str]]
 
 
 def _link(path: str) -> str:
-    heading = re.search(r"^# (.+)$", (DOCS / path).read_text(encoding="utf-8"), flags=re.MULTILINE)
+    heading = re.search(r"^# (.+)$", (DOCS / path).read_text(), flags=re.MULTILINE)
     if heading is None:
         raise ValueError(f"docs/{path} has no title: begin it with '# '")
     return f"[{heading[1]}]({path})"
@@ -39,7 +39,7 @@ def with_index(page: str) -> str:
     Raises:
         ValueError: a page has no title.
     """
-    navigation = yaml.safe_load((CHECKOUT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]
+    navigation = yaml.safe_load((CHECKOUT / "mkdocs.yml").read_text())["nav"]
     sections = []
     for tab in navigation:
         [(title, entries)] = tab.items()
@@ -48,4 +48,4 @@ def with_index(page: str) -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(with_index(PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+    PAGE.write_text(with_index(PAGE.read_text()))

@@ -61,12 +61,12 @@ def _candidates() -> Iterator[tuple[int, Path]]:
 
 def _prepare(program: Path, environment: Path) -> Path:
     """Create a virtual environment with the pinned packages, unless it is up to date; return its Python."""
-    wanted = pinned(_LOCK.read_text(encoding="utf-8"))
+    wanted = pinned(_LOCK.read_text())
     python, requirements = environment / "bin" / "python", environment / "requirements.txt"
-    if not requirements.exists() or requirements.read_text(encoding="utf-8") != wanted:
+    if not requirements.exists() or requirements.read_text() != wanted:
         subprocess.run([program, "-m", "venv", "--clear", environment], check=True)  # noqa: S603
         part = environment / "requirements.new"
-        part.write_text(wanted, encoding="utf-8")
+        part.write_text(wanted)
         install = ("install", "--quiet", "--require-hashes", "--no-deps", "--no-compile", "-r", str(part))
         subprocess.run([python, "-m", "pip", *install], check=True)  # noqa: S603
         part.rename(requirements)

@@ -63,21 +63,18 @@ def with_table(page: str, rows: list[dict[str, str]]) -> str:
 
 
 def main(arguments: list[str]) -> int:
-    kept: list[dict[str, str]] = json.loads(RESULTS.read_text(encoding="utf-8")) if RESULTS.exists() else []
+    kept: list[dict[str, str]] = json.loads(RESULTS.read_text()) if RESULTS.exists() else []
     new: list[dict[str, str]] = []
     if arguments:
         folder, *systems = arguments
         today = datetime.now(UTC).date().isoformat()
         logs = ((system, Path(folder) / f"{system.replace(':', '-')}.log") for system in systems)
-        new = [
-            read_log(system, log.read_text(encoding="utf-8", errors="replace"), today=today)
-            for system, log in logs
-        ]
+        new = [read_log(system, log.read_text(errors="replace"), today=today) for system, log in logs]
         sys.stdout.write(table(new))
         ran = {row["system"]: row for row in new if has_run(row)}
         kept = list(({row["system"]: row for row in kept} | ran).values())
-        RESULTS.write_text(json.dumps(kept, indent=2) + "\n", encoding="utf-8")
-    PAGE.write_text(with_table(PAGE.read_text(encoding="utf-8"), kept), encoding="utf-8")
+        RESULTS.write_text(json.dumps(kept, indent=2) + "\n")
+    PAGE.write_text(with_table(PAGE.read_text(), kept))
     return 0 if all(map(is_green, new)) else 1
 
 

@@ -28,11 +28,11 @@ def render(processes: Mapping[str, Process]) -> dict[Path, str]:
             f"{name}: holdfast worker {name}{' --optional' if one.optional else ''}\n"
             for name, one in processes.items()
         ),
-        _ALERTS: _WORKER_JOBS.sub(workers, _ABSENT_JOBS.sub(absent, _ALERTS.read_text("utf-8"))),
-        _DASHBOARD: _WORKER_JOBS.sub(workers, _DASHBOARD.read_text("utf-8")),
+        _ALERTS: _WORKER_JOBS.sub(workers, _ABSENT_JOBS.sub(absent, _ALERTS.read_text())),
+        _DASHBOARD: _WORKER_JOBS.sub(workers, _DASHBOARD.read_text()),
     }
 
 
 if __name__ == "__main__":
     for path, text in render(PROCESSES).items():
-        path.write_text(text, encoding="utf-8")
+        path.write_text(text)

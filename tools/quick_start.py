@@ -62,12 +62,12 @@ def main() -> None:
         return f"```console\n{''.join(shown)}```"
 
     try:
-        page = _PART.sub(run, PAGE.read_text(encoding="utf-8"))
+        page = _PART.sub(run, PAGE.read_text())
     finally:
         list(shell.give("make down"))
         (CHECKOUT / _LEFT).unlink(missing_ok=True)
     # The performance page has this figure.
-    PAGE.write_text(re.sub(r"ready after [\d.]+ s", "ready after … s", page), encoding="utf-8")
+    PAGE.write_text(re.sub(r"ready after [\d.]+ s", "ready after … s", page))
 
 
 if __name__ == "__main__":

@@ -40,7 +40,7 @@ def dump(database_url: str) -> str:
         [programs.folder / "pg_dump", "--schema-only", "--no-owner", "--no-privileges", database_url],
         check=True,
         stdout=subprocess.PIPE,
-        encoding="utf-8",
+        text=True,
         env=programs.environment(),
     ).stdout
     return re.sub(r"\n{3,}", "\n\n", _NOISE.sub("", printed)).strip() + "\n"
@@ -65,7 +65,7 @@ def migrated_database() -> Iterator[str]:
 
 def main() -> None:
     with migrated_database() as url:
-        FILE.write_text(HEADER + dump(url), encoding="utf-8")
+        FILE.write_text(HEADER + dump(url))
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ def with_tables(page: str) -> str:
     """Return the page with a section for each module, under the first line of its docstring."""
     sections = []
     for module in sorted(MODULES.glob("*.py")):
-        source = module.read_text(encoding="utf-8")
+        source = module.read_text()
         if rows := describe_tables(source):
             title = module.stem.replace("_", " ").capitalize()
             summary = (ast.get_docstring(ast.parse(source)) or "").partition("\n")[0]
@@ -40,4 +40,4 @@ def with_tables(page: str) -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(with_tables(PAGE.read_text(encoding="utf-8")), encoding="utf-8")
+    PAGE.write_text(with_tables(PAGE.read_text()))

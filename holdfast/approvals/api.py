@@ -39,8 +39,11 @@ from infra.postgres.deployment import is_production
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
 from ledger.names import is_same_person
+lazy from workers.query.operators.proposal_lists import find_done
+lazy from workers.query.operators.proposal_records import read_records
 
 if TYPE_CHECKING:
+    # A dataclass would load a lazy import for its annotation.
     from workers.query.operators.proposal_records import Record
 
 # How long a caller waits for the outcome of a request.
@@ -91,9 +94,6 @@ class Preview:
 
 
 def _with_result(connection: Connection, preview: Preview) -> Preview:
-    # Imported late, like the records.
-    from workers.query.operators.proposal_lists import find_done  # noqa: PLC0415
-
     proposal = preview.proposal
     done = find_done(
         connection,
@@ -273,9 +273,6 @@ class Operator:
 
     def review(self, number: int) -> Preview:
         """Return a proposal's preview, with the records that it names while it is open, or its result."""
-        # Imported late: it reads from every subject, and each command imports this module.
-        from workers.query.operators.proposal_records import read_records  # noqa: PLC0415
-
         preview = self.preview(number)
         proposal = preview.proposal
         with self._connect() as connection:

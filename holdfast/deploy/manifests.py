@@ -86,7 +86,7 @@ def render_files(
 
 def _read(path: Path, identity: Identity) -> str:
     """Return a file that is no template: Prometheus and Grafana have their own use for double braces."""
-    text = path.read_text("utf-8")
+    text = path.read_text()
     if path.match("monitoring/alerts/*.yaml"):
         return identity.scope_rules(text)
     if path.match("monitoring/dashboards/*.json"):

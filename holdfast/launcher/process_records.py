@@ -42,7 +42,7 @@ def _boot_id() -> str:
 def _stat_fields(pid: int) -> list[str] | None:
     """Return the fields of /proc/<pid>/stat that follow the command's name, or None if there is none."""
     try:
-        stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
+        stat = Path(f"/proc/{pid}/stat").read_text(errors="replace")
     except FileNotFoundError, ProcessLookupError:
         return None
     # The name is in parentheses and may itself contain parentheses and spaces.
@@ -175,7 +175,7 @@ def stop_recorded(path: Path, number: signal.Signals = signal.SIGTERM, *, timeou
 def last_lines(log: Path, count: int = 15) -> str:
     """Return the end of a log, to include in an error message."""
     try:
-        lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
+        lines = log.read_text(errors="replace").splitlines()
     except FileNotFoundError:
         return "(no log)"
     return "\n".join(lines[-count:])

@@ -4,7 +4,6 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum
-from types import MappingProxyType
 
 from msgspec import Struct, structs
 
@@ -105,7 +104,7 @@ class Delivery(Struct, frozen=True, gc=False):
     body: bytes
     content_type: str | None = None
     type: str | None = None
-    headers: Mapping[str, object] = MappingProxyType({})
+    headers: Mapping[str, object] = frozendict()
     message_id: str | None = None
     redelivered: bool = False
     attempt: int = 0

@@ -62,7 +62,7 @@ def log_in(tab, who):
 def inspect(tab, name):
     """Check the current screen: light on a desktop and dark on a phone."""
     tab.wait_for_load_state()
-    tab.evaluate(AXE.read_text(encoding="utf-8"))
+    tab.evaluate(AXE.read_text())
     folder = os.environ.get("CONSOLE_SCREENSHOTS")
     for size, scheme in (("phone", "dark"), ("desktop", "light")):
         tab.set_viewport_size(SIZES[size])

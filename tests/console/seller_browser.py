@@ -138,7 +138,7 @@ class Phone:
         """Check the screen with axe-core, and that it fits the narrowest phones."""
         tab = self.tab
         if not tab.evaluate("'axe' in window"):
-            tab.evaluate(AXE.read_text(encoding="utf-8"))
+            tab.evaluate(AXE.read_text())
         self.save(name)
         for scheme in SCHEMES[self.language]:
             tab.emulate_media(color_scheme=scheme)

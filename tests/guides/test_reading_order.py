@@ -29,7 +29,7 @@ _BALANCES = {"s-3": (0, 25_000, 0), "s-4": (0, 6_000, 0), "s-5": (0, 0, 0)}
 
 
 def sections(page):
-    parts = (CHECKOUT / page).read_text(encoding="utf-8").split("\n## ")
+    parts = (CHECKOUT / page).read_text().split("\n## ")
     return dict(part.split("\n", 1) for part in parts)
 
 
@@ -93,7 +93,7 @@ def wait_for_shipments(shop, expected):
 
 
 def read_guide(pages, port):
-    texts = [(CHECKOUT / f"docs/shops/{page}.md").read_text(encoding="utf-8") for page in pages]
+    texts = [(CHECKOUT / f"docs/shops/{page}.md").read_text() for page in pages]
     return "".join(texts).replace("8000", str(port))
 
 

@@ -70,9 +70,7 @@ def data_loss_findings(system: System) -> list[dict[str, Any]]:
 
 def last_transaction(member: Member) -> datetime:
     """Return the moment that the promoted server's log names."""
-    times = re.findall(
-        r"last completed transaction was at log time (\S+ \S+)\+00", member.log.read_text(encoding="utf-8")
-    )
+    times = re.findall(r"last completed transaction was at log time (\S+ \S+)\+00", member.log.read_text())
     return datetime.fromisoformat(times[-1]).replace(tzinfo=UTC)
 
 

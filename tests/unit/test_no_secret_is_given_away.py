@@ -49,7 +49,7 @@ def test_no_secret_is_in_the_repository() -> None:
     found = {
         str(file.relative_to(CHECKOUT)): kinds
         for file in files
-        if file.is_file() and (kinds := secrets_in(file.read_text(encoding="utf-8", errors="replace")))
+        if file.is_file() and (kinds := secrets_in(file.read_text(errors="replace")))
     }
     assert len(files) > 100
     assert found == {}

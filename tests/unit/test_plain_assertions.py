@@ -33,7 +33,7 @@ def test_no_test_hides_a_comparison_in_a_tuple():
     found = [
         f"{path.relative_to(ROOT)}:{line}"
         for path in sorted((ROOT / "tests").rglob("*.py"))
-        for line in find_hidden_comparisons(path.read_text(encoding="utf-8"))
+        for line in find_hidden_comparisons(path.read_text())
     ]
     assert not found, "Write one assertion for each fact:\n" + "\n".join(found)
 

@@ -35,7 +35,7 @@ def _consuming(file, events):
 
 
 def _commands(shop_id, vhost):
-    runbook = (CHECKOUT / "docs/runbook.md").read_text(encoding="utf-8")
+    runbook = (CHECKOUT / "docs/runbook.md").read_text()
     section = runbook.split("### Events fail verification after a key rotation")[1].split("\n#")[0]
     section = section.replace("acme", shop_id).replace("--vhost holdfast", f"--vhost {vhost}")
     return re.findall(r"^ {4}\$ (.*(?:\n {8}.*)*)", section.replace("2026-11-01", "2020-01-01"), re.MULTILINE)

@@ -77,7 +77,7 @@ def search_files(files: Iterable[Path]) -> list[str]:
         f"{file}: {secret}"
         for file in files
         if file.is_file()
-        for secret in seen_in(file.read_text(encoding="utf-8", errors="replace"))
+        for secret in seen_in(file.read_text(errors="replace"))
     ]
 
 

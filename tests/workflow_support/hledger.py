@@ -23,7 +23,7 @@ class Hledger:
         )
 
     def import_file(self, name, content, rules="journal"):
-        (self.folder / name).write_text(content, encoding="utf-8")
+        (self.folder / name).write_text(content)
         self.run("hledger", "-f", "books.journal", "import", name, "--rules-file", f"examples/{rules}.rules")
 
     def balances(self, *options):

@@ -35,7 +35,7 @@ class Member(PrivatePostgres):
     @property
     def password(self) -> str:
         self.url("postgres")  # makes it
-        return self._password_file.read_text(encoding="utf-8").strip()
+        return self._password_file.read_text().strip()
 
     def run(self, *statements: str) -> Any:
         """Run statements as the superuser, each by itself; return the first value of the last one."""
@@ -83,7 +83,7 @@ class Member(PrivatePostgres):
         """Have this stopped server start as a standby with the data that it has."""
         (self._data / "standby.signal").touch()
         self._give_to_server(self._data / "standby.signal")
-        with (self._data / "postgresql.auto.conf").open("a", encoding="utf-8") as settings:
+        with (self._data / "postgresql.auto.conf").open("a") as settings:
             settings.write(f"primary_conninfo = '{primary.url('postgres')}'\n")
 
     def signal_all(self, number: signal.Signals) -> None:

@@ -92,7 +92,7 @@ def pytest_configure(config):
 
 
 def _names_the_marker_system(file):
-    return "mark.system" in file.read_text(encoding="utf-8")
+    return "mark.system" in file.read_text()
 
 
 def pytest_ignore_collect(collection_path, config):

@@ -339,7 +339,7 @@ class Terminal:
         """Run one command; return its exit code and what it printed."""
         printed = Path(self._folder.name, str(next(self._numbers)))
         exit_code = start_process(["holdfast", *arguments], self._environment, printed).wait()
-        return exit_code, printed.read_text(encoding="utf-8")
+        return exit_code, printed.read_text()
 
     def close(self) -> None:
         self._folder.cleanup()

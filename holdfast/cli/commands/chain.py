@@ -112,7 +112,7 @@ def verify(
     if first is None:
         raise BadUsage(f"--against {against}: the file contains no head, so there is nothing to verify")
     # After a rewrite, every later head is a problem.
-    with SpooledTemporaryFile(_PROBLEMS_IN_MEMORY_BYTES, "w+", encoding="utf-8") as kept:
+    with SpooledTemporaryFile(_PROBLEMS_IN_MEMORY_BYTES, "w+") as kept:
         count = _compare(chain([first], pages), keys, kept)
         ok = not kept.tell()
         kept.seek(0)

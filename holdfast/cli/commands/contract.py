@@ -92,7 +92,7 @@ def write_files(
                 if f"{kind}/{stale.name}" not in files:
                     stale.unlink()
         for name, content in files.items():
-            (folder / name).write_text(content, encoding="utf-8")
+            (folder / name).write_text(content)
     except OSError as error:
         raise CommandFailed(f"cannot write to {folder}: {error.strerror}") from error
     print_line(f"{len(files)} files written to {folder}")

@@ -9,7 +9,7 @@ from tests.workflow_support.system import CHECKOUT
 
 
 def test_committed_document_is_valid_under_the_official_asyncapi_schema(node_modules: Path) -> None:
-    document = json.loads((CHECKOUT / "docs" / "asyncapi.json").read_text(encoding="utf-8"))
+    document = json.loads((CHECKOUT / "docs" / "asyncapi.json").read_text())
     schemas = node_modules / "@asyncapi" / "specs" / "schemas"
     schema = json.loads((schemas / f"{document['asyncapi']}-without-$id.json").read_text())
     validator = Draft7Validator(schema)

@@ -46,7 +46,7 @@ def _type_check(project_folder: Path, program: str) -> tuple[int, str]:
 
 
 def test_node_example_type_checks_against_the_generated_types(project_folder: Path) -> None:
-    program = EXAMPLE.read_text(encoding="utf-8")
+    program = EXAMPLE.read_text()
     assert _type_check(project_folder, program) == (0, "")
     exit_code, output = _type_check(project_folder, program.replace('buyer_id: "b-7"', 'buyer: "b-7"'))
     assert exit_code != 0, "the types do judge"

@@ -15,7 +15,7 @@ METHODS = pytest.mark.parametrize("method", ["transfer", "card"])
 
 
 def section(title, page=CHANGE_AN_ORDER):
-    text = (CHECKOUT / "docs" / page).read_text(encoding="utf-8")
+    text = (CHECKOUT / "docs" / page).read_text()
     return text.split(f"\n## {title}\n")[1].split("\n## ")[0]
 
 

@@ -124,7 +124,7 @@ def test_moving_a_card_payment_to_another_seller_needs_two_operators(shop, holdf
 
 
 def test_discount_within_the_commission_costs_the_seller_nothing(shop):
-    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs/shops/credit-a-seller.md").read_text("utf-8"))
+    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs/shops/credit-a-seller.md").read_text())
     order = shop.buy({"amount": 9_600, "splits": [json.loads(split)]})
     shop.release(order)
     assert shop.outcome() == (9_600, 9_000, 600)

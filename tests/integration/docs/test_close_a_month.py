@@ -30,7 +30,7 @@ ACCOUNT = "DE02120300000000202051"
 
 def shown_commands():
     """Return each command of the page with the output that is shown below it."""
-    blocks = re.findall(r"```console\n(.*?) *```", PAGE.read_text(encoding="utf-8"), flags=re.DOTALL)
+    blocks = re.findall(r"```console\n(.*?) *```", PAGE.read_text(), flags=re.DOTALL)
     session = "".join(map(textwrap.dedent, blocks))
     return re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", session, flags=re.MULTILINE)
 
@@ -74,7 +74,7 @@ def run(command, holdfast, books):
     else:
         printed = books.run(program, *arguments)
     if target:
-        (books.folder / target).write_text(printed, encoding="utf-8")
+        (books.folder / target).write_text(printed)
         return ""
     return printed
 

@@ -63,7 +63,7 @@ def test_refund_fee_and_chargeback_return_commission_as_the_table_states(new_sho
 @pytest.mark.parametrize("row", table("What a refund does", CHARGE), ids=lambda row: "-".join(row[:2]))
 def test_refund_of_a_sale_with_a_seller_charge_matches_the_table(new_shop, row, is_released):
     amount, fee, seller_keeps, shop_keeps, label, uncollected = map(minor, row)
-    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs" / CHARGE).read_text(encoding="utf-8"))
+    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs" / CHARGE).read_text())
     shop = new_shop()
     order = shop.buy({"amount": 10_000, "splits": [json.loads(split)]})
     if is_released:

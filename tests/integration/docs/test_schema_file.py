@@ -24,4 +24,4 @@ def test_schema_file_is_up_to_date(databases, blank_database_url):
     migrate(blank_database_url)
     migrated = as_this_server_prints(HEADER + dump(blank_database_url))
     assert "CREATE TABLE public.postings (" in migrated
-    assert as_this_server_prints(FILE.read_text(encoding="utf-8")) == migrated, "run `make schema`"
+    assert as_this_server_prints(FILE.read_text()) == migrated, "run `make schema`"

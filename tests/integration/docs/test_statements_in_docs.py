@@ -28,9 +28,7 @@ def _statements(page: str) -> Iterator[str]:
 
 
 DOCUMENTED_SQL = [
-    (page.stem, " ".join(statement.split()))
-    for page in PAGES
-    for statement in _statements(page.read_text(encoding="utf-8"))
+    (page.stem, " ".join(statement.split())) for page in PAGES for statement in _statements(page.read_text())
 ]
 _ABOUT_LOGINS = ("CREATE", "GRANT CONNECT")
 _QUERIES = [

@@ -15,11 +15,11 @@ def test_shop_and_finance_guides_do_not_mention_the_loss_assigned_event():
     the notices of that refund or dispute. The guides therefore must not suggest the event.
     """
     pages = [*DOCS.glob("shops/*.md"), *DOCS.glob("finance/*.md"), DOCS / "reference/reasons.md"]
-    assert [page.name for page in pages if "loss.assigned" in page.read_text(encoding="utf-8")] == []
+    assert [page.name for page in pages if "loss.assigned" in page.read_text()] == []
 
 
 def test_example_provider_accounts_differ_from_the_marketplaces_accounts():
-    manual = "".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
+    manual = "".join(page.read_text() for page in DOCS.rglob("*.md"))
     own_accounts = set(re.findall(r"bank account add \w+ (\w+)", manual))
     payer_accounts = set(re.findall(r"--payer-account[ =](\w+)", manual + AddProvider.example))
     assert own_accounts

@@ -41,7 +41,7 @@ def _spans(page: str) -> Iterator[tuple[str, bool]]:
 def _find_command_lines() -> dict[str, list[tuple[str, bool]]]:
     by_page = {}
     for page in PAGES:
-        text = _GENERATED.sub("", page.read_text(encoding="utf-8"))
+        text = _GENERATED.sub("", page.read_text())
         lines = list(dict.fromkeys(_spans(text)))
         if lines:
             by_page[str(page.relative_to(CHECKOUT))] = lines

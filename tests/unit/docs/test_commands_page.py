@@ -37,14 +37,14 @@ def _options(command: Any) -> set[str]:
 
 
 def test_the_table_of_commands_is_up_to_date() -> None:
-    page = PAGE.read_text(encoding="utf-8")
+    page = PAGE.read_text()
     assert with_table(page) == page, "run `make contract` and commit what it writes"
     assert "| `holdfast doctor` |" in page
     assert BY_CURRENT_NAME.keys() <= COMMANDS.keys(), "call `add_command` in holdfast/cli/commands/"
 
 
 def test_the_table_of_roles_is_up_to_date() -> None:
-    page = ROLES_PAGE.read_text(encoding="utf-8")
+    page = ROLES_PAGE.read_text()
     assert with_roles(page) == page, "run `make contract` and commit what it writes"
     assert "| any | run and approve | `seller erase`," in page
 

@@ -12,20 +12,20 @@ from tools.contract_pages import DOCS, PAGES
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.name)
 def test_the_generated_table_is_up_to_date(path):
-    page = path.read_text(encoding="utf-8")
+    page = path.read_text()
     assert page == PAGES[path](page), "run `make contract` and commit what it writes"
 
 
 def test_the_table_of_routes_has_every_route_of_the_server():
     app = create_app(Mock(), proxies=(), sandbox={})
     served = {f"{method} {route.path}" for route in app.routes for method in route.methods - {"HEAD"}}
-    page = (DOCS / "reference/http.md").read_text(encoding="utf-8")
+    page = (DOCS / "reference/http.md").read_text()
     assert sorted(re.findall(r"^\| \[?`(\w+ /v1/\S+?)`", page, re.MULTILINE)) == sorted(served)
 
 
 def test_sandbox_page_lists_the_expected_events_of_each_example_scenario():
-    script = ast.parse((DOCS.parent / "examples/situations.py").read_text(encoding="utf-8"))
-    page = (DOCS / "shops/test.md").read_text(encoding="utf-8")
+    script = ast.parse((DOCS.parent / "examples/situations.py").read_text())
+    page = (DOCS / "shops/test.md").read_text()
     rows = dict(re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", page, re.MULTILINE))
     situations = {
         node.name: ast.unparse(node)

@@ -26,7 +26,7 @@ def boxes(name):
 @pytest.mark.parametrize("source", sorted(FOLDER.glob("*.dot")), ids=lambda path: path.stem)
 def test_picture_is_rendered_from_its_current_source(source):
     digest = hashlib.sha256(source.read_bytes()).hexdigest()
-    assert digest in source.with_suffix(".svg").read_text(encoding="utf-8"), "run `make diagrams`"
+    assert digest in source.with_suffix(".svg").read_text(), "run `make diagrams`"
 
 
 def test_state_diagrams_show_every_state_that_a_shop_sees():

@@ -16,11 +16,11 @@ from infra.rabbitmq.topology import OLDEST_RABBITMQ, REFUSED_RABBITMQ
 
 CHECKOUT = Path(__file__).parents[3]
 PAGES = sorted([*CHECKOUT.glob("*.md"), *(CHECKOUT / "docs").rglob("*.md")])
-PROJECT: dict[str, Any] = tomllib.loads((CHECKOUT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+PROJECT: dict[str, Any] = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]
 
 
 def text_of(name: str) -> str:
-    return (CHECKOUT / name).read_text(encoding="utf-8")
+    return (CHECKOUT / name).read_text()
 
 
 def supported() -> dict[str, str]:
@@ -40,7 +40,7 @@ def test_invariant_count_in_the_docs_matches_the_audit() -> None:
     emitted = {
         f"{page.relative_to(CHECKOUT)}: {number}"
         for page in PAGES
-        for number in re.findall(r"(\d+) invariants", page.read_text(encoding="utf-8"))
+        for number in re.findall(r"(\d+) invariants", page.read_text())
         if int(number) != count
     }
     assert emitted == set(), f"the audit has {count}"
@@ -63,7 +63,7 @@ def test_every_manual_page_is_linked_from_another_page() -> None:
     linked = {
         (page.parent / target).resolve()
         for page in PAGES
-        for target in re.findall(r"\]\(([^)#]+\.md)", page.read_text(encoding="utf-8"))
+        for target in re.findall(r"\]\(([^)#]+\.md)", page.read_text())
         if (page.parent / target).resolve() != page
     }
     assert [page for page in (CHECKOUT / "docs").rglob("*.md") if page not in linked] == []
@@ -79,14 +79,14 @@ def test_licence_is_the_same_everywhere() -> None:
 def test_every_make_target_that_a_page_names_exists() -> None:
     targets = set(re.findall(r"^([a-z-]+):", text_of("Makefile"), flags=re.MULTILINE))
     command = re.compile(r"(?:`|\$ )(?:\w+=\S+ )*make ([a-z-]+)")
-    named = {target for page in PAGES for target in command.findall(page.read_text("utf-8"))}
+    named = {target for page in PAGES for target in command.findall(page.read_text())}
     assert named - targets == set()
 
 
 def test_every_source_path_that_a_page_names_exists() -> None:
     folders = [folder.name for folder in CHECKOUT.iterdir() if folder.is_dir() and folder.name.isalpha()]
     path = re.compile(rf"(?:`|FILE=)((?:{'|'.join(folders)})/[\w/.-]*)")
-    named = {found for page in PAGES for found in path.findall(page.read_text(encoding="utf-8"))}
+    named = {found for page in PAGES for found in path.findall(page.read_text())}
     assert len(named) > 20
     assert [name for name in sorted(named) if not (CHECKOUT / name).exists()] == []
 

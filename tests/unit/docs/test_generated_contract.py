@@ -28,11 +28,9 @@ ASYNCAPI = asyncapi()
 
 def test_generated_files_are_up_to_date() -> None:
     generated = contract_files(REFERENCE)
-    committed = {
-        name: (DOCS / name).read_text(encoding="utf-8") for name in generated if (DOCS / name).exists()
-    }
+    committed = {name: (DOCS / name).read_text() for name in generated if (DOCS / name).exists()}
     committed |= {
-        f"{kind}/{path.name}": path.read_text(encoding="utf-8")
+        f"{kind}/{path.name}": path.read_text()
         for kind in ("schemas", "examples")
         for path in (DOCS / kind).glob("*")
     }
@@ -44,7 +42,7 @@ def test_generated_files_are_up_to_date() -> None:
 
 def test_asyncapi_document_validates_against_the_official_schema() -> None:
     """The schema is https://github.com/asyncapi/spec-json-schemas, version 3.0.0 (Apache-2.0)."""
-    schema = json.loads((Path(__file__).parent / "asyncapi-3.0.0.json").read_text(encoding="utf-8"))
+    schema = json.loads((Path(__file__).parent / "asyncapi-3.0.0.json").read_text())
     Draft7Validator(schema).validate(asyncapi())
 
 
@@ -173,7 +171,7 @@ def _shown_events() -> list[tuple[str, dict[str, Any]]]:
     """Find every whole event that a page shows, alone or in what a command printed."""
     found = []
     for page in sorted([*CHECKOUT.glob("*.md"), *DOCS.rglob("*.md")]):
-        text = page.read_text(encoding="utf-8")
+        text = page.read_text()
         for start in re.finditer(r'^\{\s*"specversion"', text, flags=re.MULTILINE):
             event, _ = json.JSONDecoder().raw_decode(text, start.start())
             found.append((f"{page.relative_to(CHECKOUT)}: {event['type']}", event))

@@ -17,7 +17,7 @@ CHECKOUT = Path(__file__).parents[3]
 
 
 def test_hold_wait_reasons_are_documented_in_order_of_precedence() -> None:
-    page = (CHECKOUT / "docs/start/states.md").read_text(encoding="utf-8").split("## Why money waits")[1]
+    page = (CHECKOUT / "docs/start/states.md").read_text().split("## Why money waits")[1]
     listed = re.findall(r"^\| `(\w+)` \|", page, flags=re.MULTILINE)[1:]
     assert sorted(listed) == sorted(Why)
     for number, first in enumerate(listed):
@@ -42,7 +42,7 @@ def test_hold_wait_reasons_are_documented_in_order_of_precedence() -> None:
 
 
 def test_withdrawal_reasons_are_documented_in_order_of_precedence() -> None:
-    page = (CHECKOUT / "docs/reference/reasons.md").read_text(encoding="utf-8")
+    page = (CHECKOUT / "docs/reference/reasons.md").read_text()
     listed = re.findall(r"`(\w+)`", page.split("| a withdrawal |")[1].splitlines()[0])
     assert listed
     now = datetime(2026, 11, 23, tzinfo=UTC)
@@ -72,7 +72,7 @@ def test_withdrawal_reasons_are_documented_in_order_of_precedence() -> None:
 
 
 def test_example_signature_in_the_amqp_guide_is_correct() -> None:
-    page = (CHECKOUT / "docs/shops/amqp.md").read_text(encoding="utf-8")
+    page = (CHECKOUT / "docs/shops/amqp.md").read_text()
     key = Ed25519PrivateKey.from_private_bytes(bytes([7]) * 32)
     assert "v1a," + base64.b64encode(key.sign(b"e-1.1764111600.{}")).decode() in page
     assert base64.b64encode(key.public_key().public_bytes_raw()).decode() in page

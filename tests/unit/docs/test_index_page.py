@@ -6,7 +6,7 @@ from tools.index_page import DOCS, PAGE, with_index
 
 
 def test_the_index_equals_the_one_generated_from_the_navigation():
-    page = PAGE.read_text(encoding="utf-8")
+    page = PAGE.read_text()
     assert with_index(page) == page, "run `make contract`"
 
 

@@ -56,7 +56,7 @@ def _names(module: str) -> dict[str, ast.stmt | str]:
     """A module's definitions, and the dotted names of what it imports."""
     path = _CHECKOUT / f"{module.replace('.', '/')}.py"
     names: dict[str, ast.stmt | str] = {}
-    for node in ast.parse(path.read_text(encoding="utf-8")).body if path.exists() else ():
+    for node in ast.parse(path.read_text()).body if path.exists() else ():
         if isinstance(node, ast.ImportFrom):
             names |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
         else:

@@ -11,7 +11,7 @@ PAGE = Path(__file__).parents[3] / "docs/reference/accounts.md"
 
 def rows_between(start: str, end: str) -> list[list[str]]:
     """Return the cells of the table between two pieces of text, without its two lines of header."""
-    section = PAGE.read_text(encoding="utf-8").split(start, 1)[1].split(end, 1)[0]
+    section = PAGE.read_text().split(start, 1)[1].split(end, 1)[0]
     table = re.findall(r"^\|(.+)\|$", section, flags=re.MULTILINE)[2:]
     return [[cell.strip() for cell in line.split("|")] for line in table]
 

@@ -18,7 +18,7 @@ _NAMES_OF_SERVERS = {"vm_memory_high_watermark", "pg_signal_backend"}
 
 
 def section(page: str, heading: str, level: str = "##") -> str:
-    text = (DOCS / page).read_text(encoding="utf-8")
+    text = (DOCS / page).read_text()
     return text.split(f"\n{level} {heading}\n", 1)[1].split(f"\n{level} ", 1)[0]
 
 
@@ -59,7 +59,7 @@ def test_event_reference_gives_nested_fields_with_their_limits() -> None:
 
 
 def test_contract_explains_every_rejection_reason() -> None:
-    table = (DOCS / "reference/reasons.md").read_text(encoding="utf-8").split("<!-- reasons: end")[0]
+    table = (DOCS / "reference/reasons.md").read_text().split("<!-- reasons: end")[0]
     assert cells(table, 0) == [[reason.value] for reason in sorted(Reason)]
 
 
@@ -72,11 +72,11 @@ def test_runbook_explains_every_reason_for_quarantine() -> None:
 
 def test_runbook_names_only_log_events_metrics_and_states_that_exist() -> None:
     sources = "\n".join(
-        path.read_text(encoding="utf-8")
+        path.read_text()
         for folder in ("accounting", "banks", "holdfast", "infra", "schemas", "workers")
         for path in (CHECKOUT / folder).rglob("*.py")
     )
-    runbook = (DOCS / "runbook.md").read_text(encoding="utf-8")
+    runbook = (DOCS / "runbook.md").read_text()
     names = set(re.findall(r"`([a-z]+(?:[_.][a-z]+)+)`", runbook)) - _NAMES_OF_SERVERS
     assert len(names) > 30
     assert {name for name in names if name.removesuffix("_total") not in sources} == set()
@@ -84,7 +84,7 @@ def test_runbook_names_only_log_events_metrics_and_states_that_exist() -> None:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(CHECKOUT)))
 def test_links_within_the_repository_resolve(page: Path) -> None:
-    text = re.sub(r"```.*?```", "", page.read_text(encoding="utf-8"), flags=re.DOTALL)
+    text = re.sub(r"```.*?```", "", page.read_text(), flags=re.DOTALL)
     for target in re.findall(r"\]\(([^)]+)\)", text):
         if target.startswith("https://"):
             continue
@@ -92,5 +92,5 @@ def test_links_within_the_repository_resolve(page: Path) -> None:
         found = (page.parent / file).resolve() if file else page
         assert found.exists(), target
         if fragment:
-            headings = re.findall(r"^#+ (.+)$", found.read_text(encoding="utf-8"), flags=re.MULTILINE)
+            headings = re.findall(r"^#+ (.+)$", found.read_text(), flags=re.MULTILINE)
             assert fragment in {anchor(heading) for heading in headings}, target

@@ -10,7 +10,7 @@ from tests.manual.root_shell import FEE_BPS, RootShell, read_booking, read_set_u
 
 CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
-_STEPS = re.findall(r"(?m)^\| \d+ \|.*?\]\((.*?)\)", (DOCS / "index.md").read_text(encoding="utf-8"))
+_STEPS = re.findall(r"(?m)^\| \d+ \|.*?\]\((.*?)\)", (DOCS / "index.md").read_text())
 # The site has no README, so the first step links to the quick start.
 PAGES = [CHECKOUT / "README.md", *(DOCS / step for step in _STEPS[1:])]
 
@@ -22,13 +22,13 @@ def find_command(phrase):
 
 @pytest.mark.parametrize(("page", "next_page"), list(pairwise(PAGES)), ids=lambda page: page.stem)
 def test_each_page_ends_with_a_link_to_the_next(page, next_page):
-    last_paragraph = page.read_text(encoding="utf-8").strip().rpartition("\n\n")[2]
+    last_paragraph = page.read_text().strip().rpartition("\n\n")[2]
     targets = re.findall(r"\]\(([^)#]+)", last_paragraph)
     assert next_page in [(page.parent / target).resolve() for target in targets]
 
 
 def test_reading_path_runs_from_the_readme_to_closing_a_month():
-    assert "docs/index.md#the-path" in PAGES[0].read_text(encoding="utf-8")
+    assert "docs/index.md#the-path" in PAGES[0].read_text()
     assert PAGES[-1] == DOCS / "finance/close-a-month.md"
 
 
@@ -42,12 +42,12 @@ def test_going_live_page_creates_a_shop_with_webhooks_for_all_events():
 def test_terms_page_and_going_live_page_give_the_same_shop_options():
     page = DOCS / "shops/terms.md"
     assert page in PAGES
-    [options] = re.findall(r"\$ holdfast shop create acme (.*)", page.read_text(encoding="utf-8"))
+    [options] = re.findall(r"\$ holdfast shop create acme (.*)", page.read_text())
     assert options == " ".join(read_terms()).replace("=", " ")
 
 
 def test_reading_path_links_to_the_bookkeeping_page():
-    assert any("books.md)" in page.read_text(encoding="utf-8") for page in PAGES)
+    assert any("books.md)" in page.read_text() for page in PAGES)
 
 
 def test_documented_provider_payer_account_differs_from_the_client_money_account():
@@ -58,7 +58,7 @@ def test_documented_provider_payer_account_differs_from_the_client_money_account
 
 def test_going_live_page_writes_the_files_that_the_fetch_unit_reads():
     provider = re.search(r"provider add (\S+)", find_command("provider add"))[1]
-    unit = (CHECKOUT / "holdfast/deploy/files/systemd/holdfast-fetch@.service.j2").read_text(encoding="utf-8")
+    unit = (CHECKOUT / "holdfast/deploy/files/systemd/holdfast-fetch@.service.j2").read_text()
     files = re.findall(r"(?m)^\w+=.*\{\{ host.folder }}/(\S*%i\S*)$", unit)
     assert len(files) == 2
     for name in files:

@@ -36,10 +36,10 @@ def test_every_docs_path_mentioned_in_the_source_code_exists():
 
 
 def test_every_anchor_that_the_machines_scripts_print_exists():
-    scripts = "".join(file.read_text(encoding="utf-8") for file in (CHECKOUT / "one-machine").glob("*.sh"))
+    scripts = "".join(file.read_text() for file in (CHECKOUT / "one-machine").glob("*.sh"))
     links = re.findall(r"(docs/[\w/-]+\.md)#([\w-]+)", scripts)
     assert links
     for page, anchor in links:
-        headings = re.findall(r"(?m)^#+ (.*)", (CHECKOUT / page).read_text(encoding="utf-8"))
+        headings = re.findall(r"(?m)^#+ (.*)", (CHECKOUT / page).read_text())
         anchors = [re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings]
         assert anchor in anchors

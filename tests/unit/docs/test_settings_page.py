@@ -6,7 +6,7 @@ from tools.settings_page import PAGE, with_table
 
 
 def test_the_table_of_settings_is_up_to_date():
-    page = PAGE.read_text(encoding="utf-8")
+    page = PAGE.read_text()
     assert with_table(page) == page, "run `make contract` and commit what it writes"
     assert "| `HOLDFAST_ENVIRONMENT` | `development` | `production` enables" in page
 

@@ -49,7 +49,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_site_loads_no_external_resources_and_can_search_offline(site: Path) -> None:
-    index_page = (site / "index.html").read_text(encoding="utf-8")
+    index_page = (site / "index.html").read_text()
     loaded = re.findall(r"<(?:script|link|img)[^>]+(?:src|href)=\"?(https?://[^\s\">]+)", index_page)
     assert loaded == []
     assert "iframe-worker" in index_page
@@ -62,8 +62,7 @@ def test_site_contains_no_python_files(site: Path) -> None:
 
 def test_copy_button_copies_commands_without_their_output(site: Path) -> None:
     pages = "".join(
-        (site / name).read_text("utf-8")
-        for name in ("start/quick-start.html", "shops/connect-with-http.html")
+        (site / name).read_text() for name in ("start/quick-start.html", "shops/connect-with-http.html")
     )
     copied = [unescape(attribute) for attribute in re.findall(r'data-copy="([^"]*)"', pages)]
     assert {"HOLDFAST_PROTECTION_DAY_SECONDS=3 make up", "python examples/first_payout.py"} <= set(copied)
@@ -72,22 +71,22 @@ def test_copy_button_copies_commands_without_their_output(site: Path) -> None:
 
 
 def test_the_site_shows_the_changelog_and_the_upgrade_page_links_to_it(site: Path) -> None:
-    changelog = (site / "operate/upgrade-notes.html").read_text(encoding="utf-8")
+    changelog = (site / "operate/upgrade-notes.html").read_text()
     assert 'id="before-you-upgrade"' in changelog
     assert 'href="../shops/webhooks.html#retries"' in changelog.split("<article")[1]
-    upgrade = (site / "operate/upgrade.html").read_text(encoding="utf-8")
+    upgrade = (site / "operate/upgrade.html").read_text()
     assert '<a href="upgrade-notes.html">changelog</a>' in upgrade
 
 
 def test_every_page_has_a_place_in_the_navigation() -> None:
-    nav = yaml.load((CHECKOUT / "mkdocs.yml").read_text(encoding="utf-8"), Loader=_Loader)["nav"]  # noqa: S506
+    nav = yaml.load((CHECKOUT / "mkdocs.yml").read_text(), Loader=_Loader)["nav"]  # noqa: S506
     placed = set(_pages(nav))
     written = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
     assert written == placed, "give each new page of docs/ a line under `nav` in mkdocs.yml"
 
 
 def search_entries(site):
-    index = json.loads((site / "search/search_index.json").read_text(encoding="utf-8"))
+    index = json.loads((site / "search/search_index.json").read_text())
     return {entry["location"]: entry for entry in index["docs"]}
 
 

@@ -9,7 +9,7 @@ from tools.tables_page import PAGE, describe_tables, with_tables
 
 
 def test_the_page_is_up_to_date_and_has_every_table():
-    page = PAGE.read_text(encoding="utf-8")
+    page = PAGE.read_text()
     assert with_tables(page) == page, "run `make contract`"
     assert sorted(re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE)) == sorted(metadata.tables)
 

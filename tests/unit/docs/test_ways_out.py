@@ -28,7 +28,7 @@ FINAL = {
 
 
 def rows():
-    runbook = (Path(__file__).parents[3] / "docs/runbook.md").read_text(encoding="utf-8")
+    runbook = (Path(__file__).parents[3] / "docs/runbook.md").read_text()
     section = runbook.split("\n## Ways out\n")[1].split("\n## ")[0]
     for row in re.findall(r"^\| (\w+) \| (`.*) \| .* \| (.*) \|$", section, flags=re.MULTILINE)[1:]:
         yield from ((row[0], name, row[2]) for name in re.findall(r"`(\w+)`", row[1]))

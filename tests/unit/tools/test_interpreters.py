@@ -7,7 +7,7 @@ from tools import interpreters
 
 
 def test_contract_validation_packages_are_pinned_with_hashes() -> None:
-    pinned = interpreters.pinned(interpreters._LOCK.read_text(encoding="utf-8"))
+    pinned = interpreters.pinned(interpreters._LOCK.read_text())
     blocks = dict(re.findall(r"^(\S+)==((?:.*\\\n)*.*)\n", pinned, re.MULTILINE))
     assert blocks.keys() == interpreters._PACKAGES
     assert all("--hash=sha256:" in block for block in blocks.values())

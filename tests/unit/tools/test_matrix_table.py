@@ -92,8 +92,6 @@ def test_aborted_run_keeps_the_systems_previous_row(
 
 
 def test_documented_table_of_tested_systems_matches_the_stored_results() -> None:
-    page = matrix_table.PAGE.read_text(encoding="utf-8")
-    kept = (
-        json.loads(matrix_table.RESULTS.read_text(encoding="utf-8")) if matrix_table.RESULTS.exists() else []
-    )
+    page = matrix_table.PAGE.read_text()
+    kept = json.loads(matrix_table.RESULTS.read_text()) if matrix_table.RESULTS.exists() else []
     assert with_table(page, kept) == page

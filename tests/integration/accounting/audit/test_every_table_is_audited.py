@@ -211,7 +211,7 @@ def test_every_table_has_a_corruption_test_or_is_documented_as_unaudited() -> No
     A new table must be added to `SAFEGUARDS` or `_MONEY_ROWS`, or be listed in
     docs/operate/audit.md under "What the audit does not see".
     """
-    page = (Path(__file__).parents[4] / "docs/operate/audit.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/operate/audit.md").read_text()
     section = page.partition("## What the audit does not see")[2].partition("\n## ")[0]
     # Each item is "- `table`, `table`: what covers them"; a name in the explanation does not count.
     items = section.partition("The remaining tables")[2].split("\n- ")[1:]

@@ -318,14 +318,14 @@ def test_chain_heads_are_exported_once_and_a_partly_written_head_is_rewritten(tm
     heads = [signed_head(1), signed_head(2), signed_head(3)]
     assert export_heads(tmp_path, lambda last: heads[:2] if last is None else []) == 2
     file = tmp_path / EXPORT_FILE
-    file.write_text(file.read_text(encoding="utf-8")[:-5], encoding="utf-8")
+    file.write_text(file.read_text()[:-5])
 
     def above(last: SignedHead | None) -> list[SignedHead]:
         assert last is not None
         return [head for head in heads if head.head.link_id > last.head.link_id]
 
     assert export_heads(tmp_path, above) == 2
-    assert list(read_lines(file.read_text(encoding="utf-8").splitlines())) == heads
+    assert list(read_lines(file.read_text().splitlines())) == heads
 
 
 def test_newest_chain_link_is_selected_for_signing(books: Engine, chained: list[UUID]) -> None:

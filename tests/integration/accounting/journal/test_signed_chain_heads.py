@@ -47,9 +47,9 @@ def test_exported_heads_reveal_a_fully_rewritten_history(
         sign_and_export_head(relay)
     assert [line["event"] for line in logged] == ["chain_head_signed"]
     assert REGISTRY.get_sample_value("holdfast_chain_rewritten") == 0
-    [signed] = read_lines(file.read_text(encoding="utf-8").splitlines())
+    [signed] = read_lines(file.read_text().splitlines())
     kept_keys = tmp_path / "keys.json"
-    kept_keys.write_text(holdfast("keys", "public", "--json").out, encoding="utf-8")
+    kept_keys.write_text(holdfast("keys", "public", "--json").out)
     verify = ("chain", "verify", "--against", str(file), "--keys", str(kept_keys), "--json")
     assert holdfast(*verify).json == {"ok": True, "heads": 1, "problems": []}
     assert [head["link"] for head in holdfast("chain", "heads", "--json").json] == [3], "one per source"
@@ -65,13 +65,13 @@ def test_exported_heads_reveal_a_fully_rewritten_history(
         sign_and_export_head(relay)
     assert [(line["event"], line["log_level"]) for line in logged] == [("chain_rewritten", "critical")]
     assert REGISTRY.get_sample_value("holdfast_chain_rewritten") == 1
-    assert list(read_lines(file.read_text(encoding="utf-8").splitlines())) == [signed], "nothing was signed"
+    assert list(read_lines(file.read_text().splitlines())) == [signed], "nothing was signed"
 
 
 def test_empty_or_malformed_file_of_heads_is_refused(holdfast: Holdfast, tmp_path: Path) -> None:
     file = tmp_path / "heads"
     for content in ("", "not a head\n"):
-        file.write_text(content, encoding="utf-8")
+        file.write_text(content)
         ran = holdfast("chain", "verify", "--against", str(file))
         assert ran.exit_code == 2
         assert str(file) in ran.err
@@ -106,7 +106,7 @@ def test_heads_beyond_one_page_are_exported_listed_and_verified(harness, holdfas
     links = list(range(1, HEADS_AT_ONCE + 3))
     sign_many_links(harness, len(links))
     sign_and_export_head(a_relay(harness, tmp_path))
-    exported = (tmp_path / EXPORT_FILE).read_text(encoding="utf-8")
+    exported = (tmp_path / EXPORT_FILE).read_text()
     assert [signed.head.link_id for signed in read_lines(exported.splitlines())] == links
     assert [head["link"] for head in holdfast("chain", "heads", "--json").json] == links
     assert [int(line.split()[0]) for line in holdfast("chain", "heads").out.splitlines()[3:-1]] == links

@@ -355,7 +355,7 @@ def test_runbook_command_finds_the_archived_events_that_a_replay_lacks(old, hold
     check = ("events", "replay", "--shop", old.shop.id, "--dry-run", "--since")
     assert "are archived" in holdfast(*check, "2020-01-01").err
     assert holdfast(*check, str(datetime.now(UTC).date() - timedelta(days=28))).err == ""
-    [command] = re.findall(r"zcat .*", (CHECKOUT / "docs/runbook.md").read_text(encoding="utf-8"))
+    [command] = re.findall(r"zcat .*", (CHECKOUT / "docs/runbook.md").read_text())
     lines = subprocess.check_output(["sh", "-c", command.replace("acme", old.shop.id)]).splitlines()
     assert len(lines) == old.runs[1]["events"]["deleted"]
     assert all({"event_id", "type", "data"} <= json.loads(line).keys() for line in lines)

@@ -123,7 +123,7 @@ def test_connector_pays_through_openssh_with_a_passphrase_protected_key(running,
         for wrong in (without, terms):
             with pytest.raises(CannotStart, match=r"(?i)passphrase.*sftp\.passphrase_file"):
                 SftpSide(wrong)
-        terms.passphrase_file.write_text(" größer \r\n", encoding="utf-8")
+        terms.passphrase_file.write_text(" größer \r\n")
         (folder / "in/archive").mkdir()
         running.configure("sftp", terms)
         running.start()

@@ -142,7 +142,7 @@ def amounts(connector):
 def test_the_bank_reads_a_signed_payment_file_and_the_archive_has_plaintext(
     connector, pgp, configure, ours, form
 ):
-    (pgp.folder / "passphrase").write_text(f"{PASSPHRASE}\n", encoding="utf-8")
+    (pgp.folder / "passphrase").write_text(f"{PASSPHRASE}\n")
     passphrase = pgp.folder / "passphrase" if ours == "locked" else None
     configure(ours=ours, armor=form == "armored", passphrase_file=passphrase)
     connector.pay("w-1")

@@ -326,7 +326,7 @@ def test_stolen_shop_key_runbook_prevents_the_thiefs_payout(shop, staff):
         shop.withdraw(seller)
     shop.send(shop.platform.removes_destination("fay", "d-1"))
 
-    runbook = (Path(__file__).parents[4] / "docs" / "runbook.md").read_text(encoding="utf-8")
+    runbook = (Path(__file__).parents[4] / "docs" / "runbook.md").read_text()
     section = runbook.partition("### A shop's key was stolen")[2].partition("\n### ")[0]
     steps = re.findall(r"\$ (holdfast .*)", section.replace("acme", shop.shop).replace("s-7", "eve"))
     pause, revoke, listing, freeze, reject, remove, resume = steps

@@ -26,13 +26,13 @@ settle_seconds = 0
 
 def read_page(page: str, heading: str = "") -> str:
     """Return the text of a page, or of one of its main sections."""
-    text = (PAGES / page).read_text(encoding="utf-8")
+    text = (PAGES / page).read_text()
     return text.split(f"\n## {heading}\n")[1].partition("\n## ")[0] if heading else text
 
 
 def commands_under(heading: str) -> list[str]:
     """Return the commands of a section's first block, each on one line."""
-    pages = "".join(page.read_text(encoding="utf-8") for page in PAGES.glob("*.md"))
+    pages = "".join(page.read_text() for page in PAGES.glob("*.md"))
     _, section = pages.split(f"# {heading}\n")
     block = re.search(r"```console\n(.*?)```", section, re.DOTALL)[1]
     return [line.removeprefix("$ ") for line in re.sub(r"\\\n\s*", "", block).splitlines()]

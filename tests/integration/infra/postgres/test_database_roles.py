@@ -121,7 +121,7 @@ def test_grants_list_exactly_the_existing_tables_and_views() -> None:
 
 
 def test_table_grants_match_the_documentation(granted_url: str) -> None:
-    header, _, *rows = re.findall(r"^\|(.+)\|$", PAGE.read_text(encoding="utf-8"), flags=re.MULTILINE)
+    header, _, *rows = re.findall(r"^\|(.+)\|$", PAGE.read_text(), flags=re.MULTILINE)
     roles = [cell.strip().strip("`") for cell in header.split("|")][1:]
     shown = set()
     for row in rows:
@@ -144,7 +144,7 @@ def test_column_grants_match_the_documentation(granted_url: str) -> None:
             " WHERE grantee::regrole::text LIKE 'holdfast\\_%'"
             " AND pg_class.oid = attrelid AND relnamespace = to_regnamespace(current_schema())"
         ).fetchall()
-    shown = re.findall(r"^- `(\w+)`: `(\w+)` (\w) \((.+)\)$", PAGE.read_text("utf-8"), flags=re.MULTILINE)
+    shown = re.findall(r"^- `(\w+)`: `(\w+)` (\w) \((.+)\)$", PAGE.read_text(), flags=re.MULTILINE)
     assert {(role, table, _LETTER[right], column) for role, table, right, column in found} == {
         (_installed_role(role), table, letter, column.strip("`"))
         for role, table, letter, columns in shown

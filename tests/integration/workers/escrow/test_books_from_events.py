@@ -199,7 +199,7 @@ def test_event_sequence_follows_change_order_and_not_transaction_start(harness, 
 def test_example_bookkeeping_code_applies_the_rules_in_the_guides_event_table():
     values = {"amount": 1, "fee": 10, "debt_paid": 100, "taken": 1_000, "sent": 10_000}
     values |= {"fee_returned": 100_000, "fee_restored": 1_000_000}
-    section = GUIDE.read_text(encoding="utf-8").partition("# Keep your own books")[2].partition("No other")[0]
+    section = GUIDE.read_text().partition("# Keep your own books")[2].partition("No other")[0]
     rows = [row.split("|")[1:-1] for row in section.splitlines() if row.startswith("| ")][2:]
     rules = {}
     for events, *cells in rows:

@@ -33,7 +33,7 @@ def handle(event: AnyEvent) -> Event:
 
 
 def test_generated_types_match_the_schemas():
-    assert MODULE.read_text(encoding="utf-8") == render(), "run `make contract`"
+    assert MODULE.read_text() == render(), "run `make contract`"
 
 
 @pytest.mark.system

@@ -26,8 +26,8 @@ def saved(request, tmp_path):
 
 
 def test_bank_profile_with_a_bom_is_read(saved, tmp_path):
-    text = (CHECKOUT / "examples/banks/plain.toml").read_text(encoding="utf-8")
-    (tmp_path / "plain").write_text(text, encoding="utf-8")
+    text = (CHECKOUT / "examples/banks/plain.toml").read_text()
+    (tmp_path / "plain").write_text(text)
     assert read_profile(saved(text)) == read_profile(tmp_path / "plain")
 
 

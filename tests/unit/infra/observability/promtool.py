@@ -36,5 +36,5 @@ def promtool(*arguments: str | Path) -> str:
 
 
 def write_yaml(path: Path, document: Any) -> Path:
-    path.write_text(yaml.dump(document, Dumper=yaml.CSafeDumper), encoding="utf-8")
+    path.write_text(yaml.dump(document, Dumper=yaml.CSafeDumper))
     return path

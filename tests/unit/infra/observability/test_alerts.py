@@ -37,7 +37,7 @@ class _RawLoader(yaml.CBaseLoader):
 
 
 def read_yaml(path: Path) -> Any:
-    return yaml.load(path.read_text(encoding="utf-8"), Loader=_RawLoader)  # noqa: S506
+    return yaml.load(path.read_text(), Loader=_RawLoader)  # noqa: S506
 
 
 @functools.cache
@@ -53,7 +53,7 @@ def alerts() -> list[Any]:
 @functools.cache
 def sections() -> dict[str, str]:
     """Return the runbook's sections by the anchor that the site gives them."""
-    parts = re.split(r"^### (.+)$", RUNBOOK.read_text(encoding="utf-8"), flags=re.MULTILINE)[1:]
+    parts = re.split(r"^### (.+)$", RUNBOOK.read_text(), flags=re.MULTILINE)[1:]
     return {
         re.sub(r"[-\s]+", "-", re.sub(r"[^\w\s-]", "", title).strip().lower()): text
         for title, text in zip(parts[::2], parts[1::2], strict=True)
@@ -231,13 +231,13 @@ def test_alert_links_to_its_own_runbook_section(alert: Alert) -> None:
 
 
 def test_the_runbook_names_only_alerts_that_exist() -> None:
-    named = set(re.findall(r"`(Holdfast[A-Z]\w+)`", RUNBOOK.read_text(encoding="utf-8")))
+    named = set(re.findall(r"`(Holdfast[A-Z]\w+)`", RUNBOOK.read_text()))
     assert named == {alert.id for alert in alerts()} | {read_rehearsal_alert()["name"]}
 
 
 def read_rehearsal_alert() -> re.Match[str]:
     """The monthly rehearsal has no metrics, and sends its alert to Alertmanager itself."""
-    script = (CHECKOUT / "one-machine/rehearsal/holdfast-rehearsal").read_text(encoding="utf-8")
+    script = (CHECKOUT / "one-machine/rehearsal/holdfast-rehearsal").read_text()
     pattern = r"alert add (?P<name>\w+) severity=(?P<severity>\w+).*?\$runbook#(?P<anchor>[\w-]+)"
     found = re.search(pattern, script, re.DOTALL)
     assert found is not None

@@ -33,7 +33,7 @@ every_dashboard = pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: p
 
 
 def read(path: Path) -> dict[str, Any]:
-    return dict(json.loads(path.read_text(encoding="utf-8")))
+    return dict(json.loads(path.read_text()))
 
 
 def expressions(path: Path) -> list[str]:
@@ -146,7 +146,7 @@ def test_every_query_reads_the_chosen_installation_and_virtual_host(path: Path) 
 
 
 def test_provisioning_file_gives_grafana_the_dashboard_folder() -> None:
-    provisioning = yaml.safe_load((FOLDER / "provisioning.yaml").read_text(encoding="utf-8"))
+    provisioning = yaml.safe_load((FOLDER / "provisioning.yaml").read_text())
     [provider] = provisioning["providers"]
     assert provisioning["apiVersion"] == 1
     assert provider["type"] == "file"

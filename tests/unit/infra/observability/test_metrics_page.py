@@ -16,13 +16,13 @@ from tools.metrics_page import PAGE, registered_metrics, with_tables
 
 
 def test_the_tables_of_metrics_are_up_to_date() -> None:
-    page = PAGE.read_text(encoding="utf-8")
+    page = PAGE.read_text()
     assert with_tables(page) == page, "run `make contract` and commit what it writes"
     assert [name for name in registered_metrics() if f"| `{name}` |" not in page] == []
 
 
 def test_page_names_every_metric_of_rabbitmq_that_we_read() -> None:
-    named = set(re.findall(r"`(rabbitmq_\w+)`", PAGE.read_text(encoding="utf-8")))
+    named = set(re.findall(r"`(rabbitmq_\w+)`", PAGE.read_text()))
     assert named == RABBITMQ_METRICS
 
 

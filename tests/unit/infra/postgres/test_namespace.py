@@ -54,6 +54,6 @@ def test_every_advisory_lock_is_scoped_to_its_installation():
         for package in ("accounting", "banks", "holdfast", "infra", "workers")
         for path in (checkout / package).rglob("*.py")
         if "migrations" not in path.parts
-        and re.search(r"AdvisoryLock\.[A-Z]", re.sub(r"lock_key\([^)]*\)", "", path.read_text("utf-8")))
+        and re.search(r"AdvisoryLock\.[A-Z]", re.sub(r"lock_key\([^)]*\)", "", path.read_text()))
     ]
     assert shared == []

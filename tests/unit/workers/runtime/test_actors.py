@@ -121,7 +121,7 @@ def test_pool_docstring_lists_its_tables_and_only_existing_events_and_files(pool
 )
 def test_the_architecture_page_names_every_folder_of_the_workers(heading, folder):
     checkout = Path(__file__).parents[4]
-    page = (checkout / "docs/internals/architecture.md").read_text(encoding="utf-8")
+    page = (checkout / "docs/internals/architecture.md").read_text()
     section = page.partition(f"### {heading}\n")[2].partition("\n#")[0]
     folders = {path.parent.name for path in checkout.glob(f"{folder}/*/__init__.py")}
     assert set(re.findall(r"^\| `(\w+)/` \|", section, re.MULTILINE)) == folders

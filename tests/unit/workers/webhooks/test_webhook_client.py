@@ -424,7 +424,7 @@ def test_endless_response_is_cut_off_with_a_fixed_status_text(beginning, status)
 
 
 def test_manuals_example_receiver_acknowledges_only_signed_and_stored_events(monkeypatch, tmp_path):
-    page = (Path(__file__).parents[4] / "docs/shops/integrate.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/shops/integrate.md").read_text()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SHOP_FILE", "shop.json")
     Path("shop.json").write_text(json.dumps({"shop": "acme", "webhook_secret": SECRET}))

@@ -262,7 +262,7 @@ def test_loss_assignment_corrects_refund_charged_to_the_wrong_seller_after_charg
 
 
 def test_runbook_query_finds_a_chargeback_misattributed_to_a_complaint(new_cart):
-    blocks = re.findall(r"```sql\n(.+?)```", RUNBOOK.read_text(encoding="utf-8"), re.DOTALL)
+    blocks = re.findall(r"```sql\n(.+?)```", RUNBOOK.read_text(), re.DOTALL)
     [query] = [block for block in blocks if "dispute_shares" in block]
     right = new_cart()
     wrong = new_cart()

@@ -300,7 +300,7 @@ def follow_the_manual(holdfast, books, shop, day, offset):
             books.run(*arguments)
         else:
             written.append(report(holdfast, *arguments[2:-2], "--shop", shop.id).out)
-            (books.folder / arguments[-1]).write_text(written[-1], encoding="utf-8")
+            (books.folder / arguments[-1]).write_text(written[-1])
     return written
 
 

@@ -428,7 +428,7 @@ def test_transfer_is_sent_once_the_sellers_held_password_change_is_decided(harne
 
 
 def test_documented_query_finds_sellers_whose_requests_were_out_of_order(harness, platform):
-    [query] = re.findall(r"```sql\n(.*?)```", REPLAY_PAGE.read_text(encoding="utf-8"), re.DOTALL)
+    [query] = re.findall(r"```sql\n(.*?)```", REPLAY_PAGE.read_text(), re.DOTALL)
     robbed, unharmed, before = (harness.a_seller(platform) for _ in range(3))
     send(harness, platform.changes_password(before, old=OLD, new=NEW))
     since = harness.value("SELECT clock_timestamp()")
