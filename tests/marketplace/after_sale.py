@@ -1,11 +1,13 @@
 """What buyers do after paying, and what the guides tell their shop to send."""
 
 import asyncio
+from functools import partial
 
-from tests.marketplace import paying
+from tests.marketplace import paying, support
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.cases import Case
 from tests.marketplace.clock import days, until
+from tests.marketplace.operators import Refused
 
 AFTER_SALE = Behaviours()
 _ONE_CREDIT = (
@@ -24,7 +26,9 @@ async def keeps_everything(order):
 @AFTER_SALE.add(50)
 async def returns_an_item(order):
     await _within_the_period(order)
-    await refund_if_possible(order, *_return(order))
+    returned = _return(order)
+    if not await _is_decided_by_support(order, partial(support.propose_refund, order), *returned):
+        await refund_if_possible(order, *returned)
 
 
 @AFTER_SALE.add(15)
@@ -64,10 +68,11 @@ async def disputes_an_item(order):
     item, amount, article = _return(order)
     if dispute := await open_dispute(order, item):
         await days(order.rng.uniform(0, 4))
-        if order.rng.random() < 0.6:
-            await uphold(order, dispute, item, amount, article)
-        else:
+        propose = partial(support.propose_resolution, order, dispute)
+        if order.rng.random() >= 0.6:
             await resolve(order, dispute, [])
+        elif not await _is_decided_by_support(order, propose, item, amount, article):
+            await uphold(order, dispute, item, amount, article)
 
 
 @AFTER_SALE.add(1)
@@ -84,7 +89,7 @@ async def is_refunded_in_the_dashboard(order):
     if order.has_notices:
         await _refund_undeclared(order, item, amount)
         return
-    _refund(order, item, amount)
+    take_back(order, item, amount)
     item.unnamed = amount
     await days(order.rng.uniform(0, 2))
     item.unnamed = 0
@@ -178,10 +183,25 @@ async def refund_if_possible(order, item, amount, article=None):
     """Refund goods if that is still possible, and return whether it was."""
     is_accepted = await _request_refund(order, item, amount, article)
     if is_accepted:
-        _refund(order, item, amount)
+        take_back(order, item, amount)
     elif order.is_card:
         await _refund_undeclared(order, item, amount)
     return is_accepted
+
+
+async def _is_decided_by_support(order, propose, item, amount, article):
+    """In the rough mix, support takes half of these complaints. One that is refused goes back to the shop."""
+    world = order.shop.world
+    if not world.is_rough or world.rng(f"{order.id} support").random() < 0.5:
+        return False
+    try:
+        await support.approve(order, await propose(item, amount, article))
+    except Refused:
+        return False
+    take_back(order, item, amount)
+    if article:
+        item.returned.append(article)
+    return True
 
 
 async def open_dispute(order, item):
@@ -201,7 +221,7 @@ async def resolve(order, dispute, refunds):
 
 async def uphold(order, dispute, item, amount, article=None):
     await resolve(order, dispute, item.part(amount, article))
-    _refund(order, item, amount)
+    take_back(order, item, amount)
     if article:
         item.returned.append(article)
 
@@ -311,7 +331,7 @@ async def _request_refund(order, item, amount, article):
     return not answer.rejection
 
 
-def _refund(order, item, amount):
+def take_back(order, item, amount):
     """Take the goods back. Holdfast repays a transfer, and the shop a card payment."""
     item.kept -= amount
     if order.is_card:

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import math
 import time
+from functools import partial
 
 from tests.marketplace import after_sale
 from tests.marketplace.behaviours import Behaviours
@@ -16,6 +17,7 @@ from tests.marketplace.passkey_stories import PASSKEY_STORIES
 from tests.marketplace.promises import Promise, money, require
 from tests.marketplace.seller import Seller
 from tests.marketplace.seller_stories import credit, race_the_payment_file
+from tests.marketplace.support_stories import SUPPORT_STORIES
 from tests.marketplace.terms import Terms
 
 INCIDENTS = Behaviours()
@@ -473,11 +475,11 @@ async def captures_too_much(shop):
     await order.ends()
 
 
-async def _new_cart(shop):
+async def _new_cart(shop, *, is_card=True):
     number = shop.new_id("o")
     items = [Item(Seller(shop, f"{shop.id}-{number}-{price}", shop.story), price) for price in (60_00, 40_00)]
     await asyncio.gather(*(item.seller.join() for item in items))
-    return Order(shop, f"{shop.id}-{number}", items, is_card=True)
+    return Order(shop, f"{shop.id}-{number}", items, is_card=is_card)
 
 
 @in_own_shop(notice_share=1, deposit=300_00)
@@ -511,6 +513,17 @@ async def gets_webhooks_while_suspended(shop):
     await released.ends()
     await won.pass_on(won.webhook("dispute won"))
     await held.ends()
+
+
+@in_own_shop(deposit=100_00)
+async def leaves_complaints_to_support(shop):
+    async def new_cart(is_card):
+        order = await _new_cart(shop, is_card=is_card)
+        await order.report()
+        return order
+
+    stories = itertools.product(SUPPORT_STORIES, (False, True))
+    await asyncio.gather(*(story(partial(new_cart, is_card)) for story, is_card in stories))
 
 
 # These would delay every shop, so they run after the trading, one at a time.
