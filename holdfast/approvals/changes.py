@@ -40,6 +40,19 @@ def find_changes(shown: Effect, executed: Effect, *, ignored: Collection[str] = 
             yield f"{action['action']} {action['subject']}: {difference}"
 
 
+def find_new_warnings(shown: str | None, warning: str | None) -> Iterator[str]:
+    """
+    Describe each warning that the proposal's message lacks. A command joins several with semicolons.
+
+    An approval that came too early has replaced that message with its cause, so nothing can be compared.
+    """
+    if shown and not shown.startswith("warning: "):
+        return
+    for part in (warning or "").split("; "):
+        if part not in (shown or ""):
+            yield f"new warning: {part}"
+
+
 def _compare(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
     old_settings = find_changed_settings(old)
     new_settings = find_changed_settings(new)

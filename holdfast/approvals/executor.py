@@ -26,7 +26,7 @@ from accounting.actions.store import Action
 from accounting.errors import ApprovalRequired, CommandFailed, Deferred, NotYet, one_line
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
-from holdfast.approvals.changes import find_changes
+from holdfast.approvals.changes import find_changes, find_new_warnings
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
@@ -324,8 +324,8 @@ def _require_as_shown(
     if proposal.effect is None or not actions or not command.is_compared:
         return
     changes = list(find_changes(proposal.effect, _as_effect(actions), ignored=command.may_change))
-    if result.warning and not proposal.complained and WARNING not in command.may_change:
-        changes.append(f"it has a new warning: {result.warning}")
+    if WARNING not in command.may_change:
+        changes += find_new_warnings(proposal.complained, result.warning)
     if not changes:
         return
     causes = changes[:_CHANGES_NAMED]

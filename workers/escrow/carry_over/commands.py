@@ -3,7 +3,7 @@
 from typing import Annotated
 
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import WARNING, Command
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
@@ -40,7 +40,7 @@ class CarryOverBalances(Command):
     example = "acme mybank 2026-11-23/7 --file balances.csv --why 'ticket 4711'"
     button = "carry the balances over"
     # The approver sees these as of now.
-    may_change = frozenset({"known", "enrolled"})
+    may_change = frozenset({"known", "enrolled", WARNING})
 
     shop: fields.ShopArgument
     bank: fields.BankArgument

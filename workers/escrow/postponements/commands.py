@@ -5,7 +5,7 @@ from typing import Annotated, Final
 from sqlalchemy import Connection
 
 from accounting.actions import fields
-from accounting.actions.command import Command, Facts
+from accounting.actions.command import WARNING, Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
@@ -34,7 +34,7 @@ class EndPostponement(Command):
     example = "acme --order o-1 --why 'ticket 4711'"
     button = "end the postponement"
     # It ends no postponement that began after the proposal.
-    may_change = frozenset({"orders"})
+    may_change = frozenset({"orders", WARNING})
 
     shop: fields.ShopArgument
     order: Annotated[fields.Order | None, Option(help="The order's id.")] = None

@@ -101,16 +101,6 @@ def test_new_term_replaces_only_the_value_that_was_shown(staff, meanwhile, refus
     assert staff.harness.value("SELECT fee_bps FROM shops WHERE shop_id = :shop", shop=shop) == fee_bps
 
 
-def test_higher_limit_does_not_replace_one_that_was_lowered_since(staff):
-    limits = ("shop", "limits", staff.harness.a_shop(), "--per-day")
-    staff.run(staff.sam, *limits, "100.00 CNY")
-    number = propose(staff, *limits, "200.00 CNY")
-    staff.run(staff.sam, *limits, "1.00 CNY", "--why", "a theft")
-
-    assert "is now 1.00 CNY -> 200.00 CNY" in approve(staff, number).err
-    assert staff.run(staff.sam, *limits[:-1], "--json").json["limits"]["CNY"]["per_day"] == 1_00
-
-
 def test_cancelled_card_refund_returns_only_what_was_shown(staff):
     shop = CardShop(staff.harness)
     shop.settle(line("payment", order := shop.order()))

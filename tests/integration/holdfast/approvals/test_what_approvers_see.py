@@ -62,7 +62,8 @@ def test_carry_over_proposal_shows_its_file_and_current_seller_facts(staff, tmp_
     world = World(staff, "shop carry-over")
     first = world.case()
     file = tmp_path / "wave 2.csv"
-    file.write_bytes("\ufeffseller_id;amount;currency\r\nold-2;70,00;CNY\r\n<b>;30,00;CNY\r\n".encode())
+    listed = "\ufeffseller_id;amount;currency\r\nold-2;70,00;CNY\r\n<b>;30,00;CNY\r\n".encode()
+    file.write_bytes(listed)
     second = ("shop", "carry-over", world.shop, "sim", world.credit(), "--file", file)
     number, _ = staff.propose(staff.ada, *second, *WHY)
     digest = sha256(file.read_bytes()).hexdigest()
@@ -78,6 +79,13 @@ def test_carry_over_proposal_shows_its_file_and_current_seller_facts(staff, tmp_
     assert all(fact in page for fact in (digest, "Sellers 2", "Amount 100.00 CNY"))
     assert all(fact in printed for fact in (f"sha256={digest}", "sellers=2", "amount=100.00 CNY"))
 
+    # Its proposer did not know of old-2's first balance.
+    refused = staff.run(staff.ben, "proposal", "approve", number)
+    assert "carried_over_before was 0, and is now 1" in refused.err
+    file.write_bytes(listed)
+    number, _ = staff.propose(staff.ada, *second, *WHY)
+    staff.harness.send_seller_requests(world.platform.enrols("old-2"))
+    file.write_text("seller_id,amount,currency\nmine,100,CNY\n")
     assert staff.run(staff.ben, "proposal", "approve", number).exit_code == 0
     assert "old-2" not in staff.browser(staff.ben).read("/activity"), (
         "the log shows no list of 10,000 sellers"

@@ -3,7 +3,7 @@
 from datetime import date
 from uuid import UUID
 
-from holdfast.approvals.changes import find_changes
+from holdfast.approvals.changes import find_changes, find_new_warnings
 
 
 def action(subject="acme", **details):
@@ -45,3 +45,14 @@ def test_setting_that_was_shown_as_unchanged_may_not_be_changed():
     shown = action(before={"days": 7, "hours": 1}, after={"days": 7, "hours": 2})
     executed = action(before={"days": 30, "hours": 1}, after={"days": 7, "hours": 2})
     assert list(find_changes([shown], [executed])) == ["booked acme: days was unchanged, and is now 30 -> 7"]
+
+
+def test_only_a_warning_that_was_not_shown_is_new():
+    shown = "warning: ada took it; no statement"
+    assert list(find_new_warnings(shown, None)) == []
+    assert list(find_new_warnings(shown, "no statement")) == []
+    assert list(find_new_warnings(shown, "debits: 1; ada took it")) == ["new warning: debits: 1"]
+
+
+def test_warnings_are_not_compared_after_an_approval_that_came_too_early():
+    assert list(find_new_warnings("add that statement first", "ada took it")) == []

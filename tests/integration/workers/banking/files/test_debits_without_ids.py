@@ -162,6 +162,14 @@ def test_cancelling_a_payment_warns_of_other_unexplained_debits(market, file):
     assert "unexplained debits on this account" in result.err
 
 
+def test_approval_of_a_cancellation_fails_for_a_debit_that_its_proposal_did_not_show(market, file):
+    market.end_days(5)
+    proposal = market.propose("bank", "files", "cancel", file, *EVIDENCE)
+    market.end_day(debit(2_999))
+    assert "new warning: unexplained debits on this account" in market.approve(proposal).err
+    assert market.available() == {"a": SALES - 1_000, "b": SALES - 2_000}
+
+
 def test_resent_file_cannot_be_discarded_after_a_matching_debit(market, file):
     market.end_days(2)
     market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)

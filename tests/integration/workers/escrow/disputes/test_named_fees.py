@@ -305,7 +305,6 @@ def test_operators_can_name_the_fee_for_a_closed_shop(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, (*PARCEL, DEAR))
     id_ = order["order_id"]
-    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
     shop.command(CloseShop(shop=shop.id))
     asked = {"shop": shop.id, "refund": "r-1", "order": id_, "parts": [f"{id_}=800"]}
     with pytest.raises(BadUsage, match="--fee: seller other has no --part"):
@@ -313,6 +312,7 @@ def test_operators_can_name_the_fee_for_a_closed_shop(harness):
     with pytest.raises(BadUsage, match="fee: it exceeds the refunded amount"):
         shop.command(RequestRefund(**asked, fees=[f"{id_}=801"]))
     shop.command(RequestRefund(**asked, fees=[f"{id_}=800"]))
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
     shop.command(ResolveDispute(shop=shop.id, dispute="d-1", parts=[f"{id_}=5000"], fees=[f"{id_}=1000"]))
     shop.release(order)
     assert shop.has(id_) == 90_00
