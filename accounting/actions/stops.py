@@ -9,33 +9,20 @@ is already paused closes a proposal too, and so does a data loss, which may have
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from enum import StrEnum
 from typing import Final
 
-from sqlalchemy import Connection, select, tuple_
+from sqlalchemy import Connection
 
 from accounting.actions.command import Command, Rule
 from accounting.actions.context import CommandSession
 from accounting.actions.result import Result, moment
+from accounting.actions.stop_store import PauseKind, find_later_data_losses, find_later_pauses
 from accounting.actions.store import LoggedAction, find_later_actions
 from accounting.errors import CommandFailed
 from infra.postgres.engine import read_now
-from infra.postgres.tables import forgotten, pause_causes
 
 # Stands for every shop in the tables of pauses; no shop can be called that.
 ALL_SHOPS: Final = "*"
-
-
-class PauseKind(StrEnum):
-    """The kind of a row in `pause_causes`, as the trigger of each table of pauses names it."""
-
-    PAYOUTS = "payouts"
-    SHORTFALL = "shortfall"
-    RELEASES = "releases"
-
-    @property
-    def as_event(self) -> str:
-        return "paused payouts for a shortfall" if self is PauseKind.SHORTFALL else f"paused {self}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,16 +79,11 @@ class Stop:
         for action in self.select(of_others):
             yield StopChange(action.acted_at, action.operator, self.actions[action.action], action.reason)
 
-        cause = pause_causes.c
-        pauses = select(pause_causes).where(
-            tuple_(cause.kind, cause.shop_id).in_([(kind.value, shop) for kind, shop in self.pauses]),
-            cause.paused_at > since,
-        )
-        for pause in connection.execute(pauses):
-            yield StopChange(pause.paused_at, pause.paused_by, PauseKind(pause.kind).as_event, pause.reason)
+        for pause in find_later_pauses(connection, self.pauses, since=since):
+            yield StopChange(pause.paused_at, pause.paused_by, pause.kind.as_event, pause.reason)
 
-        for lost_at in connection.scalars(select(forgotten.c.found_at).where(forgotten.c.found_at > since)):
-            yield StopChange(lost_at, "holdfast", "recorded a data loss")
+        for found_at in find_later_data_losses(connection, since=since):
+            yield StopChange(found_at, "holdfast", "recorded a data loss")
 
 
 class EndsStop(Command):
@@ -124,12 +106,3 @@ class EndsStop(Command):
         if session.request is not None and within is not None:
             self.stop.require_unchanged(within, session.request.proposal_id, session.request.proposed_at)
         return result
-
-
-def with_later_causes_sql(kind: PauseKind, pause: str) -> str:
-    """SQL for a pause's reason, with those of the pauses that it absorbed: "upgrade; then sam: a theft"."""
-    return f"""{pause}.reason || coalesce((
-        SELECT string_agg('; then ' || later.paused_by || ': ' || later.reason, '' ORDER BY later.paused_at)
-        FROM pause_causes AS later
-        WHERE (later.kind, later.shop_id) = ('{kind}', {pause}.shop_id) AND later.is_repeat
-          AND later.paused_at >= {pause}.paused_at), '')"""

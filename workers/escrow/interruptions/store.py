@@ -6,7 +6,7 @@ from typing import Final, TypedDict, cast
 
 from sqlalchemy import Connection, exists, select, text, update
 
-from accounting.actions.stops import PauseKind, with_later_causes_sql
+from accounting.actions.stop_store import PauseKind, with_later_causes_sql
 from accounting.actions.store import call
 from infra.postgres.deployment import find_day_length
 from infra.postgres.tables import release_pauses

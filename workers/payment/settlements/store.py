@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Row, insert, select, text, update
 
 from accounting.cards.order_store import APPLIED_TO_PAYMENT, find_orders
 from accounting.cards.orders import CardOrder
+from accounting.reconciliation.assignment_store import is_assigned_debit_sql
 from accounting.reconciliation.other_reference_store import named_orders_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import (
@@ -21,7 +22,6 @@ from accounting.reconciliation.settlement_store import (
 )
 from accounting.reconciliation.standing_rule_store import quoted_orders_sql, unpaid_transfers_sql
 from accounting.reconciliation.suspense import (
-    is_assigned_debit_sql,
     is_unmatched_credit_sql,
     is_unmatched_debit_sql,
 )

@@ -8,10 +8,10 @@ from uuid import UUID
 from sqlalchemy import Connection, case, func, select, text, update
 
 from accounting.facts import is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
+from accounting.reconciliation.assignment_store import is_assigned_debit_sql
 from accounting.reconciliation.reversal_store import could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.suspense import (
     IS_OPEN_CREDIT,
-    is_assigned_debit_sql,
     is_unmatched_debit_sql,
     is_unmatched_or_booked_sql,
 )
