@@ -46,7 +46,8 @@ class World:
 
     def _curl(self, command):
         done = self.shell.machine.attempt(f"{command} --silent --fail-with-body")
-        return json.loads(done.stdout) if done.returncode == 0 else None
+        # The seller page sends no body while a request is unanswered, as it may be just after a boot.
+        return json.loads(done.stdout) if done.returncode == 0 and done.stdout else None
 
     def _wait(self, met, what):
         log = self.shell.machine.read_log
