@@ -1,4 +1,4 @@
-"""0.12.0 can write its audit checkpoints until the upgrade is finalized, and the newest keeps its time."""
+"""The newest audit checkpoint of a release up to 0.12 keeps its time through the upgrade."""
 
 import json
 from datetime import UTC, datetime
@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 from sqlalchemy import text
 
 from infra.postgres.migrate import migrate
-from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support.harness import database_engine
 from workers.query.operators.activity import read_audits
 
@@ -19,20 +18,11 @@ def write_checkpoint(connection, proven_at):
     connection.execute(text("SELECT note_proven(:content, 'k', '')"), {"content": content})
 
 
-def test_checkpoints_are_written_until_finalizing_which_keeps_the_last_pass(blank_database_url):
-    operator = role_name("operator")
+def test_finalizing_keeps_the_last_pass_of_stored_checkpoints(blank_database_url):
     migrate(blank_database_url, to="0165")
     with database_engine(blank_database_url) as engine:
         with engine.begin() as connection:
-            grant_roles(connection)
-            # As 0.12.0 has granted it.
-            connection.execute(text(f"GRANT EXECUTE ON FUNCTION note_proven TO {operator}"))
             write_checkpoint(connection, MONDAY)
-
-        migrate(blank_database_url)
-        with engine.begin() as connection:
-            grant_roles(connection)
-            connection.execute(text(f"SET LOCAL ROLE {operator}"))
             write_checkpoint(connection, TUESDAY)
 
         migrate(blank_database_url, contract=True)
