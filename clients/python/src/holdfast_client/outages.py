@@ -10,16 +10,17 @@ log = logging.getLogger("holdfast_client")
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 2.0
 _REMINDER_SECONDS = 30
-# Each of these logs a lost connection as an error. A filter on their parent would not see their records.
+# Each of these logs a lost connection. A filter on their parent would not see their records.
 _PIKA_LOGGERS = (
     "pika.adapters.base_connection",
+    "pika.adapters.thread_safe_connection",
     "pika.adapters.utils.io_services_utils",
 )
 _is_muted = ContextVar("is_muted", default=False)
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    return record.levelno < logging.ERROR or not _is_muted.get()
+    return record.levelno < logging.WARNING or not _is_muted.get()
 
 
 for _name in _PIKA_LOGGERS:
