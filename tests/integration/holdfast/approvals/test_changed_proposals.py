@@ -86,7 +86,7 @@ def test_accepted_change_is_the_one_that_was_shown(staff):
 @pytest.mark.parametrize(
     ("meanwhile", "refusal", "fee_bps"),
     [
-        ({"fee_bps": 500}, "fee was 10% -> 12%, and is now 5% -> 12%", 500),
+        ({"fee_bps": 500}, "ada changed one of these terms", 500),
         ({"refund_days": 30}, "", 1_200),
     ],
     ids=["the same term", "another term"],

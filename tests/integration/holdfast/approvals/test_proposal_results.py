@@ -100,7 +100,7 @@ def test_command_that_changes_nothing_is_not_reported_as_done(staff):
     page = staff.browser(staff.ada).run(form, why="cleared")
     assert re.search(r'class="note warn" role="status">Nothing was changed: ', page.text)
 
-    maker = World(staff, "seller unfreeze").case().maker
+    maker = World(staff, "dispute resolve").case().maker
     first, second = (staff.propose(who, *maker, *WHY)[0] for who in (staff.ada, staff.ben))
     assert is_green(staff.browser(staff.ben).approve(first, staff.ben.password))
     page = staff.browser(staff.ada).approve(second, staff.ada.password)

@@ -4,9 +4,11 @@ import html
 import re
 
 import pytest
+from sqlalchemy import text
 
 from tests.integration.holdfast.console.chores import backdate_card_refunds
 from tests.integration.holdfast.console.office import text_of
+from tests.workflow_support.cached_plans import begin_without_triggers
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import dispute_opened, dispute_resolved, refund_requested
 from tests.workflow_support.shops import HandlerShop
@@ -56,8 +58,19 @@ def emitted(office, order, type_):
 
 
 def sellers_get(shop, order):
+    end_wait_after_failed_proposals(shop, order)
     shop.release(order)
     return [shop.has(seller) for seller in CART]
+
+
+def end_wait_after_failed_proposals(shop, order):
+    """A share waits for a day after a proposal to refund it has failed."""
+    query = text("""
+        UPDATE proposals SET carried_out_at = carried_out_at - interval '2 days'
+        WHERE state = 'refused' AND effect #>> '{0,details,order}' = :order
+    """)
+    with begin_without_triggers(shop.harness.engine) as connection:
+        connection.execute(query, {"order": order["order_id"]})
 
 
 def test_support_proposes_a_refund_and_finance_approves(office, sam, propose, approve):
@@ -83,7 +96,9 @@ def test_support_cannot_approve_a_refund(office, propose):
     sue = office.a_login("sue", roles=["support"])
     with office.logged_in(sue) as browser:
         assert browser.approve(proposal.url.params["id"], sue.password).status_code == 409
-    assert sellers_get(shop, order) == [60_00, 40_00]
+    assert emitted(office, order, "hold.refunded") == []
+    # The proposal is still open.
+    assert sellers_get(shop, order) == [0, 40_00]
 
 
 def test_refund_needs_an_amount(office, propose):
@@ -126,6 +141,7 @@ def test_approval_fails_if_the_bank_has_recalled_a_part_since(office, propose, a
 
     assert "s-1 would keep 20.00 EUR, not 60.00 EUR" in approve(proposal)
     office.harness.send_buyer_requests(dispute_resolved(shop.id, "d-1"))
+    end_wait_after_failed_proposals(shop, order)
     shop.release(order)
     assert shop.has("s-1") == 60_00
 
