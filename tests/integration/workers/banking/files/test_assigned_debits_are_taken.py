@@ -5,7 +5,7 @@ import pytest
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.workers.banking.files.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.cards import CardShop, line, parts_of
-from tests.workflow_support.events import an_event, refund_requested
+from tests.workflow_support.events import an_event, fresh, refund_requested
 from tests.workflow_support.iso_connector import publish
 
 
@@ -19,7 +19,9 @@ class OneDebit:
         market.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_00}, refund_id="r-1"))
         self.file = market.withdraw(a=10_00, b=20_00)
         market.run_client()
-        self.day = market.end_day(debit(10_00, text=["PAYOUT po-10001"]))
+        # Tests share the database, and one leaves a settlement that waits for a debit with this id.
+        self.payout_id = fresh("po")
+        self.day = market.end_day(debit(10_00, text=[f"PAYOUT {self.payout_id}"]))
         [entry] = market.debits_in_suspense()
         self.line = entry["statement_line"]
         paid, left_out = market.payments(self.file)
@@ -87,7 +89,7 @@ def test_used_debit_is_not_assigned(market, one, assignment, use):
 def test_assigned_debit_does_not_pay_a_providers_settlement(market, one):
     market.succeed(*one.commands["match-file"])
     provider = CardShop(market.harness, currency="EUR")
-    [report] = parts_of(provider.provider, "po-10001", [line("fee", gross=-10_00)], currency="EUR")
+    [report] = parts_of(provider.provider, one.payout_id, [line("fee", gross=-10_00)], currency="EUR")
     market.harness.send_bank_events(an_event("/banks/haus", "provider.settled", report))
     one.assert_only_the_payout_is_paid()
 

@@ -57,6 +57,7 @@ def test_doctor_names_the_check_url_setting_while_relays_cannot_reach_api(cli, h
     with harness.engine.begin() as connection:
         started_at = read_now(connection) - timedelta(seconds=10)
         record_check(connection, url="api", started_at=started_at, problem=None)
+        connection.exec_driver_sql("UPDATE api_check SET passed_at = decided_until")
         record_check(connection, url="api", started_at=started_at, problem="status 502")
     try:
         [line] = [line for line in cli("doctor").out.splitlines() if " releases  " in line]
