@@ -9,7 +9,6 @@ is already paused closes a proposal too, and so does a data loss, which may have
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
 
 from sqlalchemy import Connection
 
@@ -20,9 +19,6 @@ from accounting.actions.stop_store import PauseKind, find_later_data_losses, fin
 from accounting.actions.store import LoggedAction, find_later_actions
 from accounting.errors import CommandFailed
 from infra.postgres.engine import read_now
-
-# Stands for every shop in the tables of pauses; no shop can be called that.
-ALL_SHOPS: Final = "*"
 
 
 @dataclass(frozen=True, slots=True)

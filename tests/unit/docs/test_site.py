@@ -73,7 +73,7 @@ def test_copy_button_copies_commands_without_their_output(site: Path) -> None:
 def test_the_site_shows_the_changelog_and_the_upgrade_page_links_to_it(site: Path) -> None:
     changelog = (site / "operate/upgrade-notes.html").read_text()
     assert 'id="before-you-upgrade"' in changelog
-    assert 'href="../shops/webhooks.html#retries"' in changelog.split("<article")[1]
+    assert 'href="../reference/systems.html#python"' in changelog.split("<article")[1]
     upgrade = (site / "operate/upgrade.html").read_text()
     assert '<a href="upgrade-notes.html">changelog</a>' in upgrade
 

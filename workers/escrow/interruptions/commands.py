@@ -8,8 +8,8 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
-from accounting.actions.stop_store import PauseKind
-from accounting.actions.stops import ALL_SHOPS, EndsStop, Stop
+from accounting.actions.stop_store import ALL_SHOPS, PauseKind
+from accounting.actions.stops import EndsStop, Stop
 from workers.escrow.holds.resume import wake_paused
 from workers.escrow.interruptions import store
 

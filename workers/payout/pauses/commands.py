@@ -11,8 +11,8 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
-from accounting.actions.stop_store import PauseKind
-from accounting.actions.stops import ALL_SHOPS, EndsStop, Stop
+from accounting.actions.stop_store import ALL_SHOPS, PauseKind
+from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_BANK

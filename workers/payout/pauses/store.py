@@ -17,8 +17,7 @@ from sqlalchemy import Connection, delete, text
 from sqlalchemy.dialects.postgresql import insert
 
 from accounting.actions.result import command_line
-from accounting.actions.stop_store import PauseKind, with_later_causes_sql
-from accounting.actions.stops import ALL_SHOPS
+from accounting.actions.stop_store import ALL_SHOPS, PauseKind, with_later_causes_sql
 from accounting.actions.store import call
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.deployment import Gate

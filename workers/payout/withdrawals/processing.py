@@ -210,8 +210,7 @@ def decide_withdrawals(
     """
     Decide locked withdrawals after their password check, at most one per seller.
 
-    `authorised` holds the payout ids that have a correct password or a schedule. The sellers must be locked,
-    because their limit usage is counted here.
+    `authorised` payouts have a correct password or a schedule. Lock the sellers, whose limit usage it counts.
     """
     checked = [withdrawal for withdrawal in withdrawals if withdrawal.payout_id in authorised]
     changes = store.find_changes(work.connection, (withdrawal.destination for withdrawal in withdrawals))
@@ -223,7 +222,7 @@ def decide_withdrawals(
     mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
     refused = _find_refused(work, vault, checked, changes)
     impacts = recovery_store.find_impacts(work.connection, [withdrawal.payout_id for withdrawal in checked])
-    replayed = _find_replayed_with_losses(work, checked, conditions)
+    exempt_ids = _find_exempt_from_losses(work, checked, conditions, impacts)
     outages = find_outage_waits(work.connection)
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Decision] = {}
@@ -236,8 +235,6 @@ def decide_withdrawals(
             decisions[withdrawal.payout_id] = UNKNOWN_DESTINATION if known else UNKNOWN_SELLER
             continue
         terms = conditions.get(key, Conditions())
-        impact = impacts.get(withdrawal.payout_id, DataLossImpact())
-        ignores_losses = impact.ignores_expected_losses(is_replayed=withdrawal.payout_id in replayed)
         by_balance = decide_withdrawal(
             password_ok=withdrawal.payout_id in authorised,
             amount_minor=withdrawal.amount_minor,
@@ -246,13 +243,14 @@ def decide_withdrawals(
             cooling_until=changed.cooling_until(timedelta(seconds=cooling_off_seconds), outages),
             now=work.certain_now,
             freeze=frozen.get(withdrawal.seller),
-            conditions=terms.without_expected_losses() if ignores_losses else terms,
+            conditions=terms.without_expected_losses() if withdrawal.payout_id in exempt_ids else terms,
             is_unverified=withdrawal.seller in unverified,
             mismatched_verdict=mismatched.get(withdrawal.destination),
             is_account_refused=withdrawal.destination in refused,
             is_new_after_reset=changed.is_new_after_reset,
         )
         left_minor = terms.withdrawable(balances.get(key, 0)) - withdrawal.amount_minor
+        impact = impacts.get(withdrawal.payout_id, DataLossImpact())
         decision = apply_data_loss_impact(by_balance, impact, left_minor=left_minor)
         if shop in spending.of_shops and _counts_towards_limits(decision):
             used = used_by_shops.get(shop, Usage())
@@ -261,14 +259,24 @@ def decide_withdrawals(
     return decisions
 
 
-def _find_replayed_with_losses(
-    work: UnitOfWork, withdrawals: Iterable[store.Withdrawal], conditions: Mapping[SellerCurrency, Conditions]
+def _find_exempt_from_losses(
+    work: UnitOfWork,
+    withdrawals: Iterable[store.Withdrawal],
+    conditions: Mapping[SellerCurrency, Conditions],
+    impacts: Mapping[UUID, DataLossImpact],
 ) -> set[UUID]:
+    """Return the withdrawals that may have been paid before their sellers' expected losses were known."""
     with_losses = {key for key, applying in conditions.items() if applying.expected_losses}
     payout_ids = [
         withdrawal.payout_id for withdrawal in withdrawals if balance_key(withdrawal) in with_losses
     ]
-    return recovery_store.find_replayed(work.connection, payout_ids)
+    replayed_ids = recovery_store.find_replayed(work.connection, payout_ids)
+    exempt_ids = set()
+    for payout_id in payout_ids:
+        impact = impacts.get(payout_id, DataLossImpact())
+        if impact.ignores_expected_losses(is_replayed=payout_id in replayed_ids):
+            exempt_ids.add(payout_id)
+    return exempt_ids
 
 
 def _counts_towards_limits(decision: Decision) -> bool:
