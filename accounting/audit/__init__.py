@@ -39,7 +39,8 @@ These tables are covered only in part:
 - `archives`: signed and in the hash chain; only `audit --archive` and `retention run` read the files, and
   verify the signed record of a file's deletion.
 - `subtotals`, `cash_subtotals`, `seal`: recomputed from postings.
-- `bank_cursors`, `proven_marks`, `webhook_secrets`: authenticated with keys that the database does not hold.
+- `bank_cursors`, `webhook_secrets`: authenticated with keys that the database does not hold.
+- `proven_marks`: not checked; an added row can change when an audit seems to have last passed.
 - `pause_causes`: not checked; deleting a row can keep open a proposal that a second pause has closed.
 - `outbox`: every recent event must have passed through it; commands are not checked.
 """

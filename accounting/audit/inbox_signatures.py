@@ -5,10 +5,9 @@ Messages are read newest first, a few rows at a time, so memory use is bounded. 
 weaker evidence: any holder of the secret could have made it.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from itertools import zip_longest
 from typing import Any, Final
 from uuid import UUID
 
@@ -42,8 +41,6 @@ from schemas.one_pass import FastOrder, read_orders_paid
 from schemas.reasons import QuarantineReason
 
 _ROWS_AT_ONCE: Final = 16
-# A portion takes seconds to verify, whether a row of messages has one event or thousands.
-_EVENTS_A_PORTION: Final = 20_000
 # Keys are cached for a second, and a message's time is the sender's.
 _OVERLAP: Final = timedelta(minutes=1)
 _A_CENTURY_SECONDS: Final = 100 * 365 * 86_400
@@ -75,32 +72,27 @@ class KnownKey:
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """
-    The result of verifying the inbox.
-
-    `by_secret` counts messages signed with a shared secret, and `resumed` those that an interrupted run
-    verified and that are unchanged since.
-    """
+    """The result of verifying the inbox; `by_secret` counts messages signed with a shared secret."""
 
     messages: int
     by_secret: int
     broken: tuple[str, ...]
-    resumed: int = 0
 
 
-def prove_inbox(connection: Connection, *, first: UUID | None = None, below: UUID | None = None) -> Proof:
-    """Verify the messages in the caller's snapshot; `first` and `below`, if given, delimit a portion."""
+def prove_inbox(connection: Connection) -> Proof:
+    """Verify all messages in the caller's snapshot."""
     keys = find_known_keys(connection)
     messages = by_secret = 0
     broken: list[str] = []
+    below: UUID | None = None
     while True:
         rows = connection.execute(
             text(f"""
                 SELECT proof_id, received_at, messages FROM signed_messages
-                WHERE proof_id >= :first {"" if below is None else "AND proof_id < :below"}
+                {"" if below is None else "WHERE proof_id < :below"}
                 ORDER BY proof_id DESC LIMIT :limit
             """),
-            {"below": below, "first": first or UUID(int=0), "limit": _ROWS_AT_ONCE},
+            {"below": below, "limit": _ROWS_AT_ONCE},
         ).all()
         if not rows:
             return Proof(messages, by_secret, tuple(broken))
@@ -114,72 +106,6 @@ def prove_inbox(connection: Connection, *, first: UUID | None = None, below: UUI
             messages += len(kept)
             by_secret += sum(_is_by_secret(kept_message, keys) for kept_message in kept)
             broken += find_faults(connection, row, kept, keys)
-
-
-# A digest per portion over every input of the verification: the messages, their events and all keys.
-_PORTIONS: Final = """
-    WITH numbered AS MATERIALIZED (
-        SELECT proof_id, (sum(greatest(events, 1)) OVER (ORDER BY proof_id) - 1) / CAST(:events AS bigint)
-                   AS portion,
-               CAST(json_build_array(proof_id, received_at, encode(sha256(messages), 'hex')) AS text) AS said
-        FROM signed_messages
-    ),
-    keys AS MATERIALIZED (
-        SELECT coalesce(string_agg(CAST(json_build_array(
-                   key_id, sender_kind, sender_id, scheme, scopes, encode(public_key, 'hex'), not_before,
-                   not_after, revoked_at) AS text), '' ORDER BY key_id), '') AS said
-        FROM sender_keys
-    )
-    SELECT encode(sha256(convert_to((SELECT said FROM keys), 'UTF8') || string_agg(line, '' ORDER BY line)),
-                  'hex') AS digest,
-           CAST(min(CAST(proof_id AS text) COLLATE "C") AS uuid) AS first
-    FROM (
-        SELECT portion, proof_id, sha256(convert_to(said, 'UTF8')) AS line FROM numbered
-        UNION ALL
-        SELECT portion, proof_id, sha256(convert_to(CAST(json_build_array(
-                   proof_id, source, event_id, type, encode(content_hash, 'hex')) AS text), 'UTF8'))
-        FROM inbox JOIN numbered USING (proof_id)
-    ) AS lines
-    GROUP BY portion ORDER BY portion
-"""
-
-# By portion digest: the number of messages verified, and how many of them by a shared secret.
-Proven = Mapping[str, tuple[int, int]]
-
-
-def prove_inbox_in_portions(
-    connection: Connection, known: Proven, keep: Callable[[Proven], None], *, events: int = _EVENTS_A_PORTION
-) -> Proof:
-    """
-    Verify all messages in the caller's snapshot, skipping verified portions whose digest is unchanged.
-
-    Args:
-        connection: Of the snapshot.
-        known: The progress that an interrupted run saved.
-        keep: Called after each verified portion with the progress so far.
-        events: About how many events are one portion, counted from the oldest.
-    """
-    portions = connection.execute(text(_PORTIONS), {"events": events}).all()
-    proven: dict[str, tuple[int, int]] = {}
-    broken: list[str] = []
-    messages = by_secret = resumed = 0
-    for portion, following in zip_longest(portions, portions[1:]):
-        if portion.digest in known:
-            portion_messages, portion_by_secret = known[portion.digest]
-            proven[portion.digest] = portion_messages, portion_by_secret
-            resumed += portion_messages
-        else:
-            below = following.first if following else None
-            proof = prove_inbox(connection, first=portion.first, below=below)
-            portion_messages = proof.messages
-            portion_by_secret = proof.by_secret
-            broken += proof.broken
-            if not proof.broken:
-                proven[portion.digest] = portion_messages, portion_by_secret
-                keep(proven)
-        messages += portion_messages
-        by_secret += portion_by_secret
-    return Proof(messages=messages, by_secret=by_secret, broken=tuple(broken), resumed=resumed)
 
 
 def find_known_keys(connection: Connection) -> dict[str, KnownKey]:

@@ -1,18 +1,15 @@
 """One whole audit: the invariants, and the signatures and encrypted values that SQL cannot check."""
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from sqlalchemy import Connection
 
 from accounting.audit.archives import check_archives
-from accounting.audit.inbox_signatures import Proof, prove_inbox_in_portions
+from accounting.audit.inbox_signatures import Proof, prove_inbox
 from accounting.audit.invariants.check import Check
 from accounting.audit.own_signatures import HeadsProof, prove_heads
-from accounting.audit.progress import find_progress, find_progress_key, progress_keeper
 from accounting.audit.run import CheckResult, finding_of, must_be_current, run_audit
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
@@ -46,28 +43,20 @@ def verify(
     vault: Vault | None,
     *,
     connections: int,
-    begin: Callable[[], AbstractContextManager[Connection]],
     on_check: Callable[[str], None] = lambda _name: None,
 ) -> AuditFindings:
     """
     Check everything in the caller's REPEATABLE READ snapshot.
 
-    The audit shares the work among `connections`, and saves its progress in transactions of `begin`.
+    The audit shares the work among `connections`.
 
     Raises:
         SchemaNotCurrent: as `must_be_current`.
     """
     must_be_current(connection)
-    key = find_progress_key(connection, vault)
     with spread_over(connection, connections) as spread:
         # By far the longest check, and the only one that this process computes itself.
-        proving = spread.submit(
-            partial(
-                prove_inbox_in_portions,
-                known=find_progress(connection, key),
-                keep=progress_keeper(key, begin),
-            )
-        )
+        proving = spread.submit(prove_inbox)
         findings = run_audit(connection, spread=spread, on_check=on_check)
         proof = proving.result()
         heads = prove_heads(connection)

@@ -111,7 +111,7 @@ def apply_retention(
 def _audit(engine: Engine, snapshot: Connection, vault: Vault, connections: int) -> int:
     """Run the audit in the snapshot; return the link of the newest signed head that it verified."""
     try:
-        verified = verify(snapshot, vault, connections=connections, begin=engine.begin)
+        verified = verify(snapshot, vault, connections=connections)
     except SchemaNotCurrent as error:
         raise CommandFailed(f"{error}: run `holdfast migrate`") from None
     failed = [finding.check for finding in verified.findings if not finding.ok]

@@ -194,6 +194,7 @@ _FUNCTIONS_OF_OPERATORS: Final = (
     "note_audit_failures",
     "note_evidence_written",
     "note_full_audit",
+    # Only the audit of 0.13.0 calls it. Drop it with `Gate.RELEASE_0_14`.
     "note_progress",
 )
 _FUNCTIONS_OF_RELAY: Final = (

@@ -93,7 +93,6 @@ def _read(connection: Connection, environment: Environment, folder: ArchiveFolde
             connection,
             vault,
             connections=environment.settings.database_pool_size,
-            begin=environment.changing,
             on_check=on_check,
         )
     findings = verified.findings + ([] if folder is None else [check_files(connection, folder)])
@@ -109,7 +108,7 @@ def _read(connection: Connection, environment: Environment, folder: ArchiveFolde
 
 
 def _as_json_report(outcome: _Outcome) -> dict[str, object]:
-    """Return the report. `of_new`, `unread_rows` and `proven_before` say that nothing was skipped."""
+    """Return the report. The keys with constant values say that nothing was skipped."""
     return {
         "ok": outcome.ok,
         "notices": outcome.weak_points,
@@ -126,14 +125,14 @@ def _as_json_report(outcome: _Outcome) -> dict[str, object]:
         ],
         "days": [day.as_json() for day in outcome.days],
         "unread_rows": 0,
-        "resumed_messages": outcome.proof.resumed,
+        "resumed_messages": 0,
         "proven_before": None,
         "read_in_full_at": outcome.previous_audit_at,
     }
 
 
 def _open() -> Environment:
-    """Also open the vault if its key is set, to verify encrypted values and to sign the audit's progress."""
+    """Also open the vault if its key is set, to verify encrypted values."""
     try:
         return Environment(Resource.DATABASE | Resource.VAULT)
     except SettingsError:
@@ -202,11 +201,6 @@ def _print_day_summary(days: list[DayRecord]) -> None:
 
 
 def _print_signature_summary(proof: Proof) -> None:
-    if proof.resumed:
-        print_line(
-            f"{proof.resumed:,} of {proof.messages:,} messages were verified by an interrupted"
-            " audit, and are unchanged since"
-        )
     if proof.by_secret:
         print_line(
             f"{proof.by_secret:,} of {proof.messages:,} messages are signed with a shared secret:"

@@ -177,7 +177,7 @@ chain_progress = Table(
     CheckConstraint("chain_id = 1", name="one_row"),
 )
 
-# The signed progress of an unfinished audit, so that an interrupted one can resume.
+# The checkpoints and progress that audits stored up to release 0.13. No audit relies on them.
 proven_marks = Table(
     "proven_marks",
     metadata,

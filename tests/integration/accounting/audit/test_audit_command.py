@@ -1,4 +1,4 @@
-"""`holdfast audit` reads every row, records its result, and resumes after an interruption."""
+"""`holdfast audit` reads every row, also after an interruption, and records its result."""
 
 import json
 from contextlib import contextmanager
@@ -7,11 +7,12 @@ from datetime import UTC, datetime
 import psycopg
 import pytest
 
-from accounting.audit import progress, verification
+from accounting.audit import verification
 from accounting.errors import CommandFailed
 from infra.keys.own import ensure_own_keys
 from tests.integration.accounting.audit.signing_relay import a_relay
 from tests.workflow_support.cached_plans import begin_without_triggers
+from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import register_signers
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import wait_for_autovacuum
@@ -23,11 +24,13 @@ FLIP_A_SIGNATURE_BIT = "UPDATE chain_heads SET signature = set_bit(signature, 0,
 
 @pytest.fixture(scope="module")
 def books(engine):
-    """A ledger with a finished order and a signed hash chain."""
+    """A ledger with a finished order, a waiting settlement line and a signed hash chain."""
     harness = Harness(engine)
     with engine.begin() as connection:
         ensure_own_keys(connection, harness.vault)
     harness.released_order(harness.a_shop())
+    card_shop = CardShop(harness)
+    card_shop.report(line("payment", card_shop.order_data()))
     with engine.begin() as connection:
         register_signers(connection)
     relay = a_relay(harness, None)
@@ -62,7 +65,6 @@ def interrupt_an_audit(holdfast, monkeypatch):
     def break_off(_connection):
         raise CommandFailed("the terminal was closed")
 
-    monkeypatch.setattr(progress, "KEEP_SECONDS", 0.0)
     with monkeypatch.context() as breaking:
         breaking.setattr(verification, "prove_heads", break_off)
         assert "the terminal was closed" in holdfast("audit").err
@@ -98,25 +100,20 @@ def test_full_option_is_accepted_and_the_report_keeps_its_keys(books, holdfast):
     assert books.value("SELECT count(*) FROM audit_failures") == 0
 
 
-def test_interrupted_audit_resumes_from_its_saved_progress_once(books, holdfast, monkeypatch):
+def test_audit_after_an_interrupted_one_finds_a_line_that_names_another_order(books, holdfast, monkeypatch):
     interrupt_an_audit(holdfast, monkeypatch)
-    assert holdfast("audit", "--json").json["resumed_messages"] > 0
-    assert books.value("SELECT count(*) FROM proven_marks WHERE is_progress") == 0
+    tamper(books, "UPDATE settlement_lines SET order_reference = reverse(order_reference)")
+    ran = holdfast("audit", "--json")
+    tamper(books, "UPDATE settlement_lines SET order_reference = reverse(order_reference)")
+    assert failed_checks(ran) == {"inbox_was_signed"}
+    assert ran.json["resumed_messages"] == 0
 
 
-def test_altered_progress_is_ignored(books, holdfast, monkeypatch):
-    interrupt_an_audit(holdfast, monkeypatch)
-    books.execute("UPDATE proven_marks SET content = replace(content, '[', '[1') WHERE is_progress")
-    assert holdfast("audit", "--json").json["resumed_messages"] == 0
-
-
-def test_audit_of_a_read_only_database_reads_everything_and_warns(books, holdfast, database_url, monkeypatch):
-    interrupt_an_audit(holdfast, monkeypatch)
+def test_audit_of_a_read_only_database_reads_everything_and_warns(books, holdfast, database_url):
     before = recorded_audits(books)
     with read_only(database_url):
         ran = holdfast("audit", "--json")
     assert ran.exit_code == 0
-    assert ran.json["resumed_messages"] == 0
     assert "warning: cannot record this audit" in ran.err
     assert "is read-only" in ran.err
     assert recorded_audits(books) == before

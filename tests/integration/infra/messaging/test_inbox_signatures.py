@@ -1,11 +1,9 @@
 """Each stored event can be verified with the senders' public keys; sealed data is not retained."""
 
-from dataclasses import replace
-
 import pytest
 from sqlalchemy import Connection, Engine, text
 
-from accounting.audit.inbox_signatures import Proven, prove_inbox, prove_inbox_in_portions
+from accounting.audit.inbox_signatures import prove_inbox
 from infra.crypto.own_keys import KeyUse
 from infra.keys.own import rotate_own_key
 from tests.workflow_support.events import (
@@ -85,35 +83,10 @@ def test_duplicate_stores_no_second_message_and_all_inbox_rows_verify(engine: En
 def test_audit_detects_tampering_with_messages_inbox_or_keys(
     engine: Engine, shop: str, forgery: str, fault: str
 ) -> None:
-    """
-    A resumed audit also detects the tampering, even though its earlier run had already verified
-    those rows.
-    """
     with engine.connect() as connection:
-        proven: dict[str, tuple[int, int]] = {}
-        prove_inbox_in_portions(connection, {}, proven.update, events=1)
         connection.execute(text(forgery))
         assert fault in _faults(connection)
-        resumed = prove_inbox_in_portions(connection, proven, proven.update, events=1)
-        assert fault in " | ".join(resumed.broken)
         connection.rollback()
-
-
-def test_interrupted_audit_resumes_where_it_stopped(engine: Engine, shop: str) -> None:
-    proven: dict[str, tuple[int, int]] = {}
-
-    def keep(so_far: Proven) -> None:
-        if proven:
-            raise InterruptedError
-        proven.update(so_far)
-
-    with engine.connect() as connection:
-        with pytest.raises(InterruptedError):
-            prove_inbox_in_portions(connection, {}, keep, events=1)
-        whole = prove_inbox(connection)
-        [(messages, _)] = proven.values()
-        resumed = prove_inbox_in_portions(connection, dict(proven), proven.update, events=1)
-    assert resumed == replace(whole, resumed=messages)
 
 
 def test_encrypted_request_data_is_deleted_only_after_its_signature_is_verified(
