@@ -63,6 +63,8 @@ class Layout:
     # The optional column without which another payout is taken for the settlement's own.
     own_payout: str | None = None
     is_settlement_number: bool = False
+    # The required columns that a file may lack if it was first read before the upgrade from 0.13 was final.
+    optional_in_release_0_13: tuple[str, ...] = ()
 
 
 def read_id(row: Row, column: str) -> str:
@@ -192,8 +194,11 @@ LAYOUTS: Final = (
         default_names=("itemised_", "itemized_", "payout_reconciliation", "frr_"),
         settlement="automatic_payout_id",
         currency="currency",
-        required=("automatic_payout_id", "reporting_category", "payment_intent_id", "currency", *_AMOUNTS),
-        optional=("balance_transaction_id", "source_id", "customer_facing_currency"),
+        required=(
+            "automatic_payout_id", "reporting_category", "payment_intent_id", "currency",
+            "customer_facing_currency", *_AMOUNTS,
+        ),
+        optional=("balance_transaction_id", "source_id"),
         amounts=_AMOUNTS,
         foreign=(
             "Created (UTC)", "Created date (UTC)", "Available On (UTC)", "Arrival Date (UTC)", "count",
@@ -202,6 +207,8 @@ LAYOUTS: Final = (
         ),
         read=_read_stripe,
         own_payout="source_id",
+        # Without it, a payment of 100.00 USD that is paid out as 103.00 EUR looks like a surplus of 3.00.
+        optional_in_release_0_13=("customer_facing_currency",),
     ),
     Layout(
         ReportFormat.ADYEN,

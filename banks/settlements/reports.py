@@ -109,7 +109,9 @@ def read_settlements(report: Report, name: str, *, as_release_0_13: bool = False
     header = find_header(text, _SIGNATURES[layout])
     if header is None:
         raise Unreadable(f"looks like a report in the {layout.format} format, but has no header", SAVE_AS_CSV)
-    if missing := [column for column in layout.required if normalize(column) not in header.columns]:
+    waived = layout.optional_in_release_0_13 if as_release_0_13 else ()
+    required = [column for column in layout.required if column not in waived]
+    if missing := [column for column in required if normalize(column) not in header.columns]:
         raise Unreadable(
             f"looks like a report in the {layout.format} format, but lacks the columns {', '.join(missing)}:"
             f" export {layout.export} with these columns"

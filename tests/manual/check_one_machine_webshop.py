@@ -52,9 +52,10 @@ https://{SHOP_HOST} {{
 """
 # Stripe takes 2.00 for the payment and 15.00 for the dispute, and so pays out 43.00.
 _REPORT = b"""\
-automatic_payout_id,balance_transaction_id,created_utc,currency,gross,fee,net,reporting_category,payment_intent_id
-po_1,txn_1,2026-12-01 09:00:00,eur,100.00,2.00,98.00,charge,pi_1
-po_1,txn_2,2026-12-01 12:00:00,eur,-40.00,15.00,-55.00,dispute,pi_1
+automatic_payout_id,balance_transaction_id,created_utc,currency,gross,fee,net,reporting_category,\
+payment_intent_id,customer_facing_currency
+po_1,txn_1,2026-12-01 09:00:00,eur,100.00,2.00,98.00,charge,pi_1,eur
+po_1,txn_2,2026-12-01 12:00:00,eur,-40.00,15.00,-55.00,dispute,pi_1,eur
 """
 # A seller who enrols after their first sale waits a whole day in production. The audit finds a moved time.
 _MOVE_THE_ENROLMENT = """

@@ -11,7 +11,7 @@ CHARGEBACK_FEE = 15_00
 _HEADERS = {
     "generic": "provider,settlement_id,line_id,kind,reference,gross,fee,net,currency",
     "stripe": "automatic_payout_id,balance_transaction_id,created_utc,reporting_category,payment_intent_id,"
-    "gross,fee,net,currency",
+    "gross,fee,net,currency,customer_facing_currency",
 }
 _STRIPE_CATEGORIES = {
     "payment": "charge",
@@ -98,4 +98,5 @@ class Provider:
         amounts = f"{reference},{money(gross)},{money(fee)},{money(gross - fee)}"
         if self._shop.terms.report_format == "generic":
             return f"{self.name},{settlement},{line_id},{kind},{amounts},EUR"
-        return f"{settlement},{line_id},{datetime.now(UTC):%F %T},{_STRIPE_CATEGORIES[kind]},{amounts},eur"
+        category = _STRIPE_CATEGORIES[kind]
+        return f"{settlement},{line_id},{datetime.now(UTC):%F %T},{category},{amounts},eur,eur"

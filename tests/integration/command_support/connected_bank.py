@@ -19,7 +19,8 @@ from tests.workflow_support.iso_connector import PROFILE
 
 STRIPE = "GB33BUKB20201555555555"
 HEADER = (
-    "automatic_payout_id,balance_transaction_id,currency,gross,fee,net,reporting_category,payment_intent_id"
+    "automatic_payout_id,balance_transaction_id,currency,customer_facing_currency,gross,fee,net,"
+    "reporting_category,payment_intent_id"
 )
 
 
@@ -29,7 +30,7 @@ def major(minor):
 
 def stripe_report(name, rows):
     lines = [
-        f"{name},{fresh('txn')},eur,{major(gross)},{major(fee)},{major(gross - fee)},{category},"
+        f"{name},{fresh('txn')},eur,eur,{major(gross)},{major(fee)},{major(gross - fee)},{category},"
         + order.get("provider_reference", "")
         for category, order, gross, fee in rows
     ]

@@ -21,7 +21,8 @@ pytestmark = pytest.mark.release
 __all__ = ["environment"]
 
 HEADER = (
-    "automatic_payout_id,balance_transaction_id,currency,gross,fee,net,reporting_category,payment_intent_id"
+    "automatic_payout_id,balance_transaction_id,currency,customer_facing_currency,gross,fee,net,"
+    "reporting_category,payment_intent_id"
 )
 # By seller of an order of 100.00: Stripe's rows on each of three days, and what the seller must have left.
 ROWS = {
@@ -48,7 +49,7 @@ def test_each_kind_of_refund_or_chargeback_is_charged_to_the_seller_once(
         """Give the connector a day's report and statement, and book what it publishes."""
         rows = [(seller, *row) for seller, (days, _) in ROWS.items() for row in days[day]]
         report = [
-            f"po_{day},txn_{day}_{at},eur,{gross}.00,0.00,{gross}.00,{kind},{orders[seller]['provider_reference']}"
+            f"po_{day},txn_{day}_{at},eur,eur,{gross}.00,0.00,{gross}.00,{kind},{orders[seller]['provider_reference']}"
             for at, (seller, kind, gross) in enumerate(rows)
         ]
         write_whole(tmp_path / "in" / f"{shop.provider}_{day}.csv", "\n".join([HEADER, *report, ""]))

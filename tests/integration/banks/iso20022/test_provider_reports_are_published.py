@@ -83,3 +83,17 @@ def test_report_that_release_0_13_decoded_by_a_guess_is_read_again_after_a_resto
     connector.forget_everything()
     connector.reader.start()
     assert {event.id: event.data for event in publish(connector)} == before
+
+
+def test_stripe_export_that_hides_a_conversion_is_refused_unless_it_was_read_before(connector):
+    export = STRIPE.replace("customer_facing_currency", "other")
+    with unfinalized(connector.engine, PREVIOUS_REVISION):
+        connector.receive("cards_old.csv", export.encode())
+    connector.receive("cards_new.csv", export.replace("po_1", "po_2").encode())
+    before = {event.id: event.data for event in publish(connector)}
+    assert [data["settlement_id"] for data in before.values()] == ["po_1"]
+    assert "lacks the columns customer_facing_currency" in shown(connector, "cards_new.csv")["sentence"]
+
+    connector.forget_everything()
+    connector.reader.start()
+    assert {event.id: event.data for event in publish(connector)} == before

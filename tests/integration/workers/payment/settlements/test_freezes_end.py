@@ -24,7 +24,8 @@ A = {"a": 6_000}
 B = {"b": 4_000}
 RUNBOOK = Path(__file__).parents[5] / "docs/runbook.md"
 HEADER = (
-    "automatic_payout_id,balance_transaction_id,reporting_category,payment_intent_id,gross,fee,net,currency"
+    "automatic_payout_id,balance_transaction_id,reporting_category,payment_intent_id,gross,fee,net,currency,"
+    "customer_facing_currency"
 )
 
 
@@ -45,7 +46,7 @@ class Cart:
         amount = f"{minor / 100:.2f}"
         row = [payout_id, fresh("txn"), category, self.order["provider_reference"], amount, "0.00", amount]
         path = self.folder / f"{self.shop.provider}_{payout_id}.csv"
-        path.write_text(f"{HEADER}\n{','.join(row)},{self.shop.currency}\n")
+        path.write_text(f"{HEADER}\n{','.join(row)},{self.shop.currency},{self.shop.currency}\n")
         [settlement] = read_settlements(recognise(path), path.name)
         self.shop.harness.send_bank_events(*(provider_settled(data) for _, data in as_events(settlement)))
         self.shop.entry(minor, f"PAYOUT {payout_id}")
