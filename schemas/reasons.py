@@ -112,6 +112,14 @@ class Reason(StrEnum):
     provider, and name the seller in the `shares` of that refund's `notice.reported`. If nothing of a transfer
     order can be refunded, settle with the buyer outside Holdfast.
     """
+    CARD_DISPUTE_OPEN = "card_dispute_open"
+    """
+    The buyer has disputed the card payment, and that open dispute names a seller of this refund, or nobody.
+    The provider does not refund a disputed payment.
+
+    Refund nothing, and pass on the dispute's notices. If it is lost, the buyer has the money. If it is won,
+    request the refund again under a new `refund_id`.
+    """
     ALREADY_RESOLVED = "already_resolved"
     """
     The dispute is already resolved, the order is cancelled, or the delivered share is refunded. For

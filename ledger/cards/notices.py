@@ -53,6 +53,18 @@ def find_stranger(shares: Collection[str], splits_minor: Mapping[SellerId, int])
     return next((seller_id for seller_id in shares if seller_id not in splits_minor), None)
 
 
+def find_exposed_sellers(
+    case: Case, splits_minor: Mapping[SellerId, int], assigned_minor: Mapping[SellerId, int] | None = None
+) -> set[SellerId]:
+    """
+    Return who may bear a case: its sellers, or all if their shares leave a part of it to nobody.
+
+    `assigned_minor` is the assignment that has replaced its shares.
+    """
+    shares = assigned_minor or dict(case.shares)
+    return set(shares if sum(shares.values()) >= case.amount_minor else splits_minor)
+
+
 def decide_cases(
     notices: Sequence[Notice], splits_minor: Mapping[SellerId, int], currency: str
 ) -> list[Case]:

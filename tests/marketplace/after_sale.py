@@ -8,6 +8,7 @@ from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.cases import Case
 from tests.marketplace.clock import days, until
 from tests.marketplace.operators import Refused
+from tests.marketplace.promises import Promise, require
 
 AFTER_SALE = Behaviours()
 _ONE_CREDIT = (
@@ -322,8 +323,13 @@ async def _request_refund(order, item, amount, article):
     if terms.refund_days < 100 or terms.funding == "announced":
         may.append("not_refundable")
     refund = {"refund_id": order.shop.new_id("r"), "refunds": item.part(amount, article)}
-    answer = await order.send("refund.requested", **refund, may=may)
+    answer = await order.send("refund.requested", **refund, may=[*may, "card_dispute_open"])
     order.changes += 1
+    if answer.rejection == "card_dispute_open":
+        kinds = {notice.webhook.kind for case in order.cases for notice in case.notices}
+        require("dispute" in kinds, Promise.SHOP, f"an undisputed order's refund got `{answer}`", order)
+        await days(1)
+        return await _request_refund(order, item, amount, article)
     if answer.rejection:
         await order.was_too_late(item, answer)
     elif article:

@@ -1,4 +1,4 @@
-"""SQL for the disputes that freeze a card case's money. The caller has locked the order."""
+"""SQL for a card case's notices, and the disputes that freeze its money. The caller has locked the order."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -8,7 +8,8 @@ from uuid import UUID
 from sqlalchemy import Connection, exists, select, update
 
 from infra.postgres.tables import card_notices, disputes
-from ledger.cards.cases import CaseOutcome
+from ledger.cards.cases import CaseKind, CaseOutcome
+from ledger.cards.notices import Notice
 from ledger.ids import OrderId, ShopId
 from ledger.states import DisputeState
 from workers.escrow.disputes.store import DisputedOrder, mark_resolved
@@ -46,6 +47,32 @@ def find_freezes(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
             overruled_at=row.resolved_at if row.resolution_hash else None,
         )
         for row in connection.execute(query.where(disputes.c.case_id.is_not(None)))
+    ]
+
+
+def find_notices(
+    connection: Connection, shop_id: ShopId, order_id: str, *, sent_until: datetime | None = None
+) -> list[Notice]:
+    """Return an order's notices in the order in which the shop sent them."""
+    query = card_notices.select().filter_by(shop_id=shop_id, order_id=order_id)
+    notice = card_notices.c
+    if sent_until is not None:
+        query = query.where(notice.sent_at <= sent_until)
+    return [
+        Notice(
+            case_id=row.case_id,
+            kind=CaseKind(row.kind),
+            outcome=CaseOutcome(row.outcome),
+            amount_minor=row.amount_minor,
+            currency=row.currency,
+            occurred_at=row.occurred_at,
+            shares={share["seller_id"]: share["amount"] for share in row.shares or ()},
+            event_id=row.event_id,
+            content_hash=bytes(row.content_hash),
+            received_at=row.received_at,
+            is_applied=row.applied_at is not None,
+        )
+        for row in connection.execute(query.order_by(notice.sent_at, notice.received_at, notice.notice_key))
     ]
 
 

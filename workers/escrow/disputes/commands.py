@@ -32,6 +32,7 @@ from schemas.outgoing import OUTGOING, CancellationRejected, DisputeRejected, Re
 from schemas.reasons import Reason
 from workers.escrow.clawbacks.store import find_released_share
 from workers.escrow.disputes import operator_store, store
+from workers.escrow.disputes.case_store import find_notices
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.disputes.operator_decisions import (
     ACTIONS,
@@ -47,7 +48,6 @@ from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
 from workers.escrow.holds.resume import resume_orders, wake_due_holds
-from workers.escrow.notices.store import find_notices
 from workers.ordering.lost_decision_store import (
     DecidedPart,
     OperatorDecision,

@@ -15,6 +15,7 @@ from workers.escrow.card_orders.rebooking import request_rebooking
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.clawbacks.store import find_released_share
 from workers.escrow.disputes import store
+from workers.escrow.disputes.card_disputes import refuse_disputed_card
 from workers.escrow.disputes.decisions import GiveBack, RefundOf, give_back
 from workers.escrow.disputes.late_refunds import apply_data_loss, claw_back, evaluate_refund, record_advances
 from workers.escrow.disputes.operator_decisions import OPERATORS_PREFIX
@@ -93,6 +94,7 @@ def request_refund(
             work, working_set, order, asked, named_fees(data), asked_at=working_set.asked_at[event.key]
         )
         decision = respect_lost_refunds(work, working_set, order, decision)
+        decision = refuse_disputed_card(work, working_set, event, order, asked) or decision
         # An imported refund has no such time: the bank has paid it.
         if working_set.asked_at[event.key] is not None:
             holds = [hold for hold in working_set.holds_of(order) if hold.seller_id in asked]

@@ -22,6 +22,7 @@ from ledger.cards.cases import (
     match_declared,
     match_lines,
 )
+from ledger.cards.notices import find_exposed_sellers
 from ledger.cards.outlook import Outlook, find_fully_charged_sellers, is_loss_shared
 from ledger.cards.totals import Totals, find_deductions
 from ledger.ids import SellerId
@@ -156,15 +157,3 @@ def _find_unmatched(cases: Sequence[Case], undeclared: Mapping[str, int], deduct
         chargebacks_minor=chargebacks_minor,
     )
     return {case_id for case_id, line in needed.items() if match.taken_minor[case_id] < line.amount_minor}
-
-
-def find_exposed_sellers(
-    case: Case, splits_minor: Mapping[SellerId, int], assigned_minor: Mapping[SellerId, int] | None = None
-) -> set[SellerId]:
-    """
-    Return who may bear a case: its sellers, or all if their shares leave a part of it to nobody.
-
-    `assigned_minor` is the assignment that has replaced its shares.
-    """
-    shares = assigned_minor or dict(case.shares)
-    return set(shares if sum(shares.values()) >= case.amount_minor else splits_minor)

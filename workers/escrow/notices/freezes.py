@@ -18,7 +18,7 @@ from sqlalchemy import Connection
 from accounting.cards.order_store import find_orders, find_outlooks
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.cards.cases import Case
-from ledger.cards.notices import Notice, decide_cases
+from ledger.cards.notices import Notice, decide_cases, find_exposed_sellers
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState, HoldState
@@ -31,7 +31,7 @@ from workers.escrow.disputes.decisions import ProtectedHold
 from workers.escrow.disputes.freezing import freeze_holds, unfreeze_holds
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import write_refunded
-from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing, find_unnamed
+from workers.escrow.notices.decisions import find_freezing, find_unnamed
 
 _ENDED = frozenset({HoldState.RELEASED, HoldState.CANCELLED})
 # With its suffix, a freeze's id is as long as a dispute's may be.

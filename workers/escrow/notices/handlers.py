@@ -161,7 +161,7 @@ class _OrderCases:
         known_ids.update(id_ for id_, loss in self.losses.items() if loss.case)
         other_ids = {id_ for id_, loss in self.losses.items() if loss.case is None}
         other_ids.update(case_store.find_shop_dispute_ids(connection, order))
-        notices = store.find_notices(connection, order.shop_id, order.order_id)
+        notices = case_store.find_notices(connection, order.shop_id, order.order_id)
         new_ids = {notice.case_id for notice in notices} - known_ids
         self._ignored_ids = {id_ for id_ in new_ids if began_with_other_events(id_, other_ids)}
         self.notices = [notice for notice in notices if notice.case_id not in self._ignored_ids]

@@ -13,8 +13,7 @@ from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import card_notices, payments, shops
-from ledger.cards.cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
-from ledger.cards.notices import Notice
+from ledger.cards.cases import NOTICE_EXPIRY_DAYS
 from ledger.ids import ShopId, key_id
 from schemas.notices import NoticeReported
 from workers.business_keys import OrderKey
@@ -96,27 +95,6 @@ def attach_notices(connection: Connection, order: DisputedOrder) -> None:
 def mark_applied(connection: Connection, order: DisputedOrder, *, now: datetime) -> None:
     waiting = update(card_notices).filter_by(shop_id=order.shop_id, order_id=order.order_id, applied_at=None)
     connection.execute(waiting.where(text(_has_trusted_key_sql("card_notices"))).values(applied_at=now))
-
-
-def find_notices(connection: Connection, shop_id: ShopId, order_id: str) -> list[Notice]:
-    """Return an order's notices in the order in which the shop sent them."""
-    query = card_notices.select().filter_by(shop_id=shop_id, order_id=order_id)
-    return [
-        Notice(
-            case_id=row.case_id,
-            kind=CaseKind(row.kind),
-            outcome=CaseOutcome(row.outcome),
-            amount_minor=row.amount_minor,
-            currency=row.currency,
-            occurred_at=row.occurred_at,
-            shares={share["seller_id"]: share["amount"] for share in row.shares or ()},
-            event_id=row.event_id,
-            content_hash=bytes(row.content_hash),
-            received_at=row.received_at,
-            is_applied=row.applied_at is not None,
-        )
-        for row in connection.execute(query.order_by(_N.sent_at, _N.received_at, _N.notice_key))
-    ]
 
 
 def is_shop_active(connection: Connection, shop_id: ShopId) -> bool:

@@ -27,6 +27,7 @@ SOURCES = "\n".join(file.read_text() for file in [*list_scripts(), *STATIC.paren
 NEVER_FOR_SELLERS = {
     Reason.UNKNOWN_ORDER,
     Reason.NOT_REFUNDABLE,
+    Reason.CARD_DISPUTE_OPEN,
     Reason.ALREADY_RESOLVED,
     Reason.UNKNOWN_WITHDRAWAL,
     Reason.PAGE_DISABLED,

@@ -204,7 +204,8 @@ def test_freeze_begun_during_a_suspension_is_ended_by_a_later_notice(shop, order
 @pytest.mark.parametrize("is_refund_first", [False, True])
 def test_money_from_a_cancelled_refund_stays_frozen_if_the_hold_is_disputed(shop, order, is_refund_first):
     refund_id = request(shop, order, A) if is_refund_first else None
-    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    # An open dispute would refuse the later refund.
+    shop.notify(order, "x", "dispute open" if is_refund_first else "inquiry open", 6_000, shares=A)
     shop.command(CancelRefund(shop=shop.id, refund=refund_id or request(shop, order, A), why="never paid"))
     shop.release(order)
     assert frozen(shop) == "a"

@@ -274,7 +274,8 @@ def event_of(shop, order, kind, values):
 
 
 def play(shop, runs):
-    """Give every order its next fact at once; each has sellers of its own."""
+    """Give every order its next fact at once; each has sellers of its own. Return what the shop has sent."""
+    sent = {}
     for step in range(max(len(history) for _, _, history in runs)):
         lines = []
         orders = []
@@ -294,8 +295,27 @@ def play(shop, runs):
         if lines:
             shop.settle(*lines)
         shop.harness.send_buyer_requests(*events)
+        sent |= {event.envelope.id: event.data for event in events}
         shop.release(*due)
         scan(shop)
+    return sent
+
+
+def list_rejections(shop):
+    return [
+        event.data for event in shop.harness.emitted if event.shop == shop.id and "rejected" in event.type
+    ]
+
+
+def repeat_refused_refunds(shop, runs, requests):
+    """Request again what was refused while a dispute was open."""
+    orders = {order["order_id"]: order for _, order, _ in runs}
+    refused = [requests[answer["event_id"]] for answer in list_rejections(shop)]
+    for request in refused:
+        parts = {part.seller_id: part.amount for part in request.refunds}
+        shop.harness.send_buyer_requests(refund_requested(shop.id, orders[request.order_id], parts))
+    scan(shop)
+    return len(refused)
 
 
 def resolve_freezes(shop, orders):
@@ -319,12 +339,11 @@ def test_sellers_final_balances_do_not_depend_on_the_order_of_notices(new_shop, 
         (splits, facts, *_) = story
         order = shop.order_data(sum(splits.values()), splits=named(id_, splits), **id_)
         runs.append((story, order, draw_history(facts, chance)))
-    play(shop, runs)
+    sent = play(shop, runs)
+    refused = repeat_refused_refunds(shop, runs, sent)
     resolve_freezes(shop, [order for story, order, _ in runs if story in SHARED])
 
-    assert [
-        event.data for event in shop.harness.emitted if event.shop == shop.id and "rejected" in event.type
-    ] == []
+    assert [answer["reason"] for answer in list_rejections(shop)] == ["card_dispute_open"] * refused
     found = sellers_of(shop)
     fees = deposit
     for story, order, history in runs:

@@ -12,9 +12,10 @@ import pytest
 from msgspec import structs
 
 from ledger.cards.cases import Case, CaseKind, CaseOutcome, deduct_assignments
+from ledger.cards.notices import find_exposed_sellers
 from ledger.cards.outlook import Outlook, decide_kept
 from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
-from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
+from workers.escrow.notices.decisions import find_freezing
 
 CART = {"A": 60_00, "B": 40_00}
 KINDS = ("own", "resolved", "assigned", "assigned case", *2 * ("refunded", "lost"))

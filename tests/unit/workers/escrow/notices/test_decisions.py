@@ -7,13 +7,12 @@ import pytest
 from msgspec import structs
 
 from ledger.cards.cases import CaseKind, CaseOutcome
-from ledger.cards.notices import Notice, began_with_other_events, decide_cases
+from ledger.cards.notices import Notice, began_with_other_events, decide_cases, find_exposed_sellers
 from ledger.cards.outlook import Outlook
 from ledger.cards.totals import Totals
 from tests.unit.ledger.cards.cart import Cart
 from workers.escrow.notices.decisions import (
     MAX_NOTICES_PER_PAYMENT,
-    find_exposed_sellers,
     find_freezing,
     refuse_notice,
 )

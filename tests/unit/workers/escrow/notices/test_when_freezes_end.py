@@ -13,10 +13,11 @@ from msgspec import structs
 
 from accounting.cards.orders import add_lines
 from ledger.cards.cases import Case, CaseKind, CaseOutcome
+from ledger.cards.notices import find_exposed_sellers
 from ledger.cards.outlook import Outlook, decide_kept, find_fully_charged_sellers
 from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
 from tests.unit.workers.escrow.notices import freezing_of_0_10_1
-from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
+from workers.escrow.notices.decisions import find_freezing
 
 CART = {"A": 60_00, "B": 40_00}
 LOST = ("dispute lost", "chargeback")
