@@ -46,6 +46,7 @@ def sandbox_endpoints(settings: Settings, engine: Engine) -> dict[str, Endpoint]
     return {
         "/v1/sandbox/pay": partial(_post, access, buyer.pay),
         "/v1/sandbox/chargeback": partial(_post, access, buyer.charge_back),
+        "/v1/sandbox/refund": partial(_post, access, buyer.refund),
     }
 
 

@@ -1,5 +1,5 @@
 """
-A simulated buyer, who pays orders at the simulated bank and charges them back.
+A simulated buyer, who pays orders at the simulated bank, charges them back and gets card refunds.
 
 It only reads the database. The money arrives as the bank's signed events, as it does in production.
 
@@ -81,7 +81,7 @@ def simulated_bank_url(settings: Settings) -> str | None:
 @dataclass(frozen=True, slots=True)
 class Buyer:
     """
-    Both actions wait for Holdfast's booking, so that the next sees it. They raise `CommandFailed`.
+    All actions wait for Holdfast's booking, so that the next sees it. They raise `CommandFailed`.
 
     A repeat with the same `key` moves no money. If the first request paid the 70.00 that were due, the repeat
     also reports 70.00, although nothing is due any more.
@@ -99,6 +99,10 @@ class Buyer:
     ) -> Receipt:
         """Reverse what was paid, or a part of it."""
         return self._move("chargeback", _chargeback, shop_id, order_id, amount, key=key)
+
+    def refund(self, shop_id: str, order_id: str, amount: Amount | None, key: str | None = None) -> Receipt:
+        """Have the card provider report the order's open refunds as made, or a refund of any other amount."""
+        return self._move("refund", _refund, shop_id, order_id, amount, key=key)
 
     def _move(
         self,
@@ -197,6 +201,19 @@ def _chargeback(order: AcceptedOrder, amount: Amount | None) -> _BankRequest:
     if order.card is not None:
         return _settlement(order, order.card, LineKind.CHARGEBACK, -amount_minor)
     return _BankRequest("/debits", _reversals(order, amount_minor))
+
+
+def _refund(order: AcceptedOrder, amount: Amount | None) -> _BankRequest:
+    if order.card is None:
+        raise CommandFailed("Holdfast refunds a transfer itself; send `refund.requested`")
+    if order.paid_minor <= 0:
+        raise CommandFailed("the order has no payment left to refund; pay it first")
+    amount_minor = amount.minor_in(order.currency) if amount else order.card.open_refunds_minor
+    if amount_minor <= 0:
+        raise CommandFailed("no accepted refund of this order is open; give an amount to refund it anyway")
+    if amount_minor > order.paid_minor:
+        raise CommandFailed(f"amount: only {money(order.paid_minor, order.currency)} can be refunded")
+    return _settlement(order, order.card, LineKind.REFUND, -amount_minor)
 
 
 def _settlement(order: AcceptedOrder, card: Card, kind: LineKind, gross_minor: int) -> _BankRequest:

@@ -6,7 +6,7 @@ from typing import Any
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.facts import is_unpaid_sql, left_of_credit_sql
+from accounting.facts import is_unpaid_sql, is_unsent_refund_sql, left_of_credit_sql, left_of_refund_sql
 from holdfast.sandbox.private_bank import BANK_ID
 from infra.postgres.references import comparable_sql
 from schemas.provider_settled import ReportFormat
@@ -20,6 +20,8 @@ class Card:
     provider: str
     format: ReportFormat
     reference: str
+    # What the order's accepted refunds and resolutions still lack in the provider's reports.
+    open_refunds_minor: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,9 @@ def find_order(connection: Connection, shop_id: str, order_id: str) -> AcceptedO
                    v.format, card.paid_minor,
                    CASE WHEN NOT {is_unpaid_sql("p")} THEN 0 WHEN p.provider IS NULL THEN {due_sql("p")}
                         ELSE p.amount_minor - card.paid_minor END AS due_minor,
+                   (SELECT CAST(coalesce(sum({left_of_refund_sql("r")}), 0) AS bigint) FROM refunds AS r
+                    WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id) AND {is_unsent_refund_sql("r")}
+                   ) AS open_refunds_minor,
                    (SELECT account FROM bank_accounts
                     WHERE (bank_id, currency, purpose) = (:bank, p.currency, 'clients') AND ended_at IS NULL
                     ORDER BY receives_currency IS NULL, added_at LIMIT 1) AS account,
@@ -64,7 +69,9 @@ def find_order(connection: Connection, shop_id: str, order_id: str) -> AcceptedO
     ).one_or_none()
     if row is None:
         return None
-    card = Card(row.provider, ReportFormat(row.format), row.provider_reference) if row.provider else None
+    card = None
+    if row.provider:
+        card = Card(row.provider, ReportFormat(row.format), row.provider_reference, row.open_refunds_minor)
     credits_ = [] if card else _find_credits(connection, row)
     return AcceptedOrder(
         order_id=order_id,

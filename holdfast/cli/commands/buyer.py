@@ -1,4 +1,4 @@
-"""`holdfast sandbox`: pay orders and charge them back, at the simulated bank."""
+"""`holdfast sandbox`: pay orders, charge them back and report card refunds, at the simulated bank."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -47,6 +47,22 @@ def charge_back(
     """Reverse an order's simulated payment, as the buyer's bank or card issuer would."""
     with _buyer() as buyer:
         _print_receipt("charged back", buyer.charge_back(shop, order, amount), as_json=json)
+
+
+@app.command("refund")
+@example("acme o-1")
+def refund(
+    shop: ShopArgument,
+    order: _OrderArgument,
+    *,
+    amount: Annotated[
+        Amount | None, amount_option("--amount", "Report this instead of the order's open refunds.")
+    ] = None,
+    json: JsonOption = False,
+) -> None:
+    """Report a card order's refund, as its provider would once the shop has made it."""
+    with _buyer() as buyer:
+        _print_receipt("refunded", buyer.refund(shop, order, amount), as_json=json)
 
 
 @contextmanager

@@ -172,6 +172,32 @@ def test_the_simulated_buyer_pays_in_parts_and_charges_back(installation, market
     assert json.loads(installation.run_command("suspense", "list", "--json")) == []
 
 
+def test_simulated_provider_reports_declared_refunds_and_others(installation, market):
+    order = market.order(splits={"s-1": 10_000}) | {"provider": "market-cards", "provider_reference": "pi_3"}
+    named = {"order_id": order["order_id"]}
+
+    def refuse(fields):
+        return problem(market.http.post("/v1/sandbox/refund", json=fields), 422)["detail"]
+
+    market.ask("order.paid", order).raise_for_status()
+    assert "pay it first" in refuse(named)
+    market.post("sandbox/pay", named).raise_for_status()
+    assert "give an amount" in refuse(named)
+    request = named | {"refund_id": "r-1", "refunds": [{"seller_id": "s-1", "amount": 3_000}]}
+    market.ask("refund.requested", request).raise_for_status()
+    receipt = named | {"amount": 3_000, "currency": "CNY", "method": "card", "booked": True}
+    assert [market.post("sandbox/refund", named, "refund-1").json() for _ in range(2)] == [receipt] * 2
+    assert "r-1" in installation.run_command("refund", "list", "--shop", "market", "--state", "settled")
+
+    assert "only 70.00 CNY" in refuse(named | {"amount": 7_001})
+    printed = installation.run_command("sandbox", "refund", "market", order["order_id"], "--amount", "70 CNY")
+    assert printed.startswith("refunded 70.00 CNY")
+    [hold] = market.get("order", **named).json()["data"]["holds"]
+    assert hold["kept"] == 0
+    market.ask("order.paid", transfer := market.order()).raise_for_status()
+    assert "refunds a transfer itself" in refuse({"order_id": transfer["order_id"]})
+
+
 def _bank_total_minor(installation, side):
     totals = httpx.get(f"{installation.bank_url}/journal/counts", trust_env=False).json()["totals"]
     return sum(totals[side].values())

@@ -241,6 +241,6 @@ def test_sandbox_routes_exist_only_with_the_simulated_bank_outside_production(tm
 
     choose_ports(tmp_path / "bank" / "ports.json", ["bank"])
     sourced = Installation(tmp_path, caller={}).environment()
-    assert paths(sourced) == ["/v1/sandbox/pay", "/v1/sandbox/chargeback"]
+    assert paths(sourced) == ["/v1/sandbox/pay", "/v1/sandbox/chargeback", "/v1/sandbox/refund"]
     assert paths(sourced, Environment.PRODUCTION) == []
     assert paths(Installation(tmp_path, caller=sourced | bank).environment()) == []
