@@ -437,7 +437,8 @@ class HoldRefunded(HoldFrozen):
     """`amount` was deducted for the buyer, because of `dispute_id` or `refund_id`.
 
     With `after_release`, nothing was held any more, and `seller.debited` reports the seller's part. With
-    `by_operators`, operators have decided it. You still make a card order's refund at the provider.
+    `by_operators`, operators have decided it. You make a card order's refund at the provider, unless the
+    buyer has that money already: by a short capture, an earlier refund there, or a chargeback.
     """
 
     TYPE: ClassVar[str] = "hold.refunded"

@@ -9,14 +9,25 @@ from pydantic import BaseModel, Field
 from sqlalchemy import Connection, Row, func, select
 
 from examples.webshop.checkout import list_parts
-from examples.webshop.database import card_payments, card_refunds, insert, insert_new, orders, outbox
+from examples.webshop.database import (
+    card_payments,
+    card_refunds,
+    failed_refunds,
+    insert,
+    insert_new,
+    orders,
+    outbox,
+    separate_cases,
+)
 from examples.webshop.outbox import NOTICE, Conflict, as_new, find_event, is_accepted, send_once
+
+IS_DUE = card_refunds.c.made_as.is_(None) | card_refunds.c.made_as.in_(select(failed_refunds.c.case_id))
 
 log = logging.getLogger(__name__)
 
 
 class MadeRefund(BaseModel):
-    # The provider's id of the refund.
+    # The provider's id of the refund or dispute that has repaid the buyer, or how else it was paid.
     made_as: Annotated[str, Field(min_length=1)]
 
 
@@ -24,6 +35,8 @@ def report(db: Connection, notice: dict[str, Any]) -> None:
     """Store a webhook's notice. Holdfast copes with repeats, with any order, and with an unknown payment."""
     payment = notice["provider_reference"]
     _lock_payment(db, payment)
+    if notice["outcome"] == "failed":
+        insert_new(db, failed_refunds, case_id=notice["case_id"])
     id_ = f"{notice['kind']} {notice['case_id']}"
     if find_event(db, NOTICE, id_):
         id_ += f" {uuid.uuid4()}"
@@ -48,15 +61,29 @@ def name_sellers(db: Connection, order: Row, case_id: str, cents: dict[str, int]
     send_once(db, order.order_id, NOTICE, str(uuid.uuid4()), first.data | change)
 
 
-def list_refund(db: Connection, event_id: str, order_id: str, amount: int) -> None:
+def list_refund(db: Connection, event_id: str, refunded: dict[str, Any]) -> None:
     """
     List a `hold.refunded` of a card order, to be made at the provider.
 
     Nothing else may cause a refund there. If staff and Holdfast's operators decide a dispute alike, both get
     an acceptance, but there is only one such event.
     """
-    if payment := db.scalar(select(orders.c.provider_reference).filter_by(order_id=order_id)):
-        insert_new(db, card_refunds, event_id=event_id, provider_reference=payment, amount=amount)
+    if payment := db.scalar(select(orders.c.provider_reference).filter_by(order_id=refunded["order_id"])):
+        refund_id = refunded.get("refund_id") or refunded["dispute_id"]
+        row = {"provider_reference": payment, "amount": refunded["amount"], "refund_id": refund_id}
+        insert_new(db, card_refunds, event_id=event_id, **row)
+
+
+def drop_refund(db: Connection, refund_id: str) -> None:
+    """Holdfast's operators have returned a refund's money to its sellers, so it must never be made."""
+    db.execute(card_refunds.update().filter_by(refund_id=refund_id).where(IS_DUE).values(made_as="cancelled"))
+
+
+def keep_separate(db: Connection, order: Row, case_id: str) -> None:
+    """Record that a refund or dispute at the provider repays none of the order's listed refunds."""
+    if order.provider_reference is None:
+        raise Conflict("this order was not paid by card")
+    insert_new(db, separate_cases, provider_reference=order.provider_reference, case_id=case_id)
 
 
 def cancel(db: Connection, provider_reference: str) -> None:

@@ -31,7 +31,9 @@ def handle(engine: Engine, event: Event) -> None:
         if rejection or "warning" in event.data or event.type == "delivery.overdue":
             log.warning("%s: %s", event.type, event.data)
         if event.type == "hold.refunded":
-            cards.list_refund(db, event.id, event.data["order_id"], event.data["amount"])
+            cards.list_refund(db, event.id, event.data)
+        if event.type == "refund.failed" and event.data.get("reason") == "cancelled":
+            cards.drop_refund(db, event.data["refund_id"])
         if event.type == "order.held":
             cards.catch_up(db, event.data["order_id"])
         if event.type in {"order.held", "order.funded"}:

@@ -90,12 +90,23 @@ card_payments = Table(
 card_refunds = Table(
     "card_refunds",
     metadata,
-    # The id of the `hold.refunded` event. Give it to the provider as the refund's idempotency key.
+    # The id of the `hold.refunded` event.
     Column("event_id", Text, primary_key=True),
-    Column("provider_reference", Text, nullable=False),
+    Column("provider_reference", Text, nullable=False, index=True),
     Column("amount", BigInteger, nullable=False),
-    # The provider's id of the refund, once it is made.
+    # The provider's id of the refund, dispute or short capture that has repaid the buyer; or other text.
     Column("made_as", Text),
+    # The event's `refund_id` or `dispute_id`.
+    Column("refund_id", Text),
+)
+# The provider's refunds that have failed. What was made as one of them is due again.
+failed_refunds = Table("failed_refunds", metadata, Column("case_id", Text, primary_key=True))
+# The provider's refunds and disputes of which staff have said that they repay none of `card_refunds`.
+separate_cases = Table(
+    "separate_cases",
+    metadata,
+    Column("provider_reference", Text, primary_key=True),
+    Column("case_id", Text, primary_key=True),
 )
 
 

@@ -97,8 +97,13 @@ def name_sellers(db: Connection, request: Request, body: bytes) -> object:
     return {}
 
 
+def keep_separate(db: Connection, request: Request, _body: bytes) -> object:
+    cards.keep_separate(db, _lock(db, request, []), request.path_params["name"])
+    return {}
+
+
 def show_card_refunds(db: Connection, _request: Request, _body: bytes) -> object:
-    due = select(*card_refunds.c["event_id", "provider_reference", "amount"]).filter_by(made_as=None)
+    due = select(*card_refunds.c["event_id", "provider_reference", "amount"]).where(cards.IS_DUE)
     return [row._asdict() for row in db.execute(due.order_by(card_refunds.c.event_id))]
 
 
@@ -213,6 +218,7 @@ def create_app(engine: Engine, publisher: Publisher, webhook_secret: str | None 
         route("PUT", "/orders/{id}/complaints/{name}/resolution", resolve),
         route("PUT", "/orders/{id}/refunds/{name}", refund),
         route("PUT", "/orders/{id}/cases/{name}", name_sellers),
+        route("PUT", "/orders/{id}/cases/{name}/separate", keep_separate),
         route("GET", "/card-refunds", show_card_refunds),
         route("PUT", "/card-refunds/{id}", record_card_refund),
         route("GET", "/sellers/{id}", show_balances),

@@ -99,7 +99,7 @@ def test_readme_steps_complete_a_payout_a_refund_and_disputes(tmp_path, open_tab
         wait_for(f"{sellers}/A", '"paid_out":6300,"owed":0')
         phone.tab.close()
         wait_for(f"{sellers}/C", '"held":0,"available":4500')
-        for refund_id in ("o-3:r-1", "o-3:c-1"):
+        for refund_id in ("o-3:r-1", "o-3:c-1", "o-4:r-1"):
             wait_for("holdfast refund list --shop webshop --state settled", refund_id)
         assert "Traceback" not in shell.log.read_text()
         shell.type("holdfast audit")

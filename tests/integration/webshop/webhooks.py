@@ -17,10 +17,11 @@ class Stripe:
     status: str
     amount: int = 6_000
     case: str = "1"
+    id: str | None = None
 
     def body(self, payment, day):
-        subject = {"id": f"{payment}-{self.case}", "payment_intent": payment, "status": self.status}
-        subject |= {"amount": self.amount, "currency": "eur"}
+        subject = {"id": self.id or f"{payment}-{self.case}", "payment_intent": payment}
+        subject |= {"status": self.status, "amount": self.amount, "currency": "eur"}
         if self.type.startswith("payment_intent."):
             subject["id"] = subject.pop("payment_intent")
         return {

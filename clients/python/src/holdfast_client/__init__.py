@@ -7,6 +7,7 @@ from holdfast_client.errors import (
     HoldfastError,
     InvalidData,
     NoAnswer,
+    RefundBlocked,
     Refused,
     Rejected,
     Unavailable,
@@ -17,6 +18,7 @@ from holdfast_client.keys import SigningKey, generate_key
 from holdfast_client.notices import adyen_notice, stripe_notice
 from holdfast_client.publisher import Publisher
 from holdfast_client.references import creditor_reference
+from holdfast_client.stripe_refunds import refund_at_stripe
 
 __all__ = [
     "AnyEvent",
@@ -28,6 +30,7 @@ __all__ = [
     "InvalidData",
     "NoAnswer",
     "Publisher",
+    "RefundBlocked",
     "Refused",
     "Rejected",
     "SellerLink",
@@ -36,5 +39,6 @@ __all__ = [
     "adyen_notice",
     "creditor_reference",
     "generate_key",
+    "refund_at_stripe",
     "stripe_notice",
 ]

@@ -51,6 +51,10 @@ class NoAnswer(HoldfastError):
         self.event_id = event_id
 
 
+class RefundBlocked(HoldfastError):
+    """A refund at Stripe must wait, or needs a person's decision. The message says which."""
+
+
 class Rejected(HoldfastError):
     """Holdfast answered with a rejection, which is in `event`."""
 

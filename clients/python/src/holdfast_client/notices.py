@@ -14,9 +14,10 @@ from typing import Any, Protocol
 from holdfast_client.outages import log
 
 # How many more decimals the provider gives a currency than ISO 4217 does.
-_STRIPE_EXTRA_DIGITS = {"ISK": 2, "UGX": 2, "MGA": -2}
+STRIPE_EXTRA_DIGITS = {"ISK": 2, "UGX": 2, "MGA": -2}
 _ADYEN_EXTRA_DIGITS = {"CLP": 2, "ISK": 2, "CVE": -2, "IDR": -2}
 
+STRIPE_FAILED_REFUNDS = frozenset({"failed", "canceled"})
 # Thin events name a refund or dispute, but have neither its amount nor its status.
 _STRIPE_THIN_EVENTS = ("v1.refund.", "v1.charge.refund", "v1.charge.dispute")
 # Any other status of a dispute is open.
@@ -84,7 +85,7 @@ def stripe_notice(event: _StripeEvent, *, provider: str) -> dict[str, Any] | Non
         return None
     if is_refund:
         kind = "refund"
-        outcome = "failed" if case["status"] in {"failed", "canceled"} else "refunded"
+        outcome = "failed" if case["status"] in STRIPE_FAILED_REFUNDS else "refunded"
     else:
         kind = "inquiry" if case["status"].startswith("warning_") else "dispute"
         outcome = _STRIPE_OUTCOMES.get(case["status"], "open")
@@ -94,7 +95,7 @@ def stripe_notice(event: _StripeEvent, *, provider: str) -> dict[str, Any] | Non
         "case_id": _fit_id(case["id"]),
         "kind": kind,
         "outcome": outcome,
-        **_to_iso_money(case["amount"], case["currency"], _STRIPE_EXTRA_DIGITS),
+        **_to_iso_money(case["amount"], case["currency"], STRIPE_EXTRA_DIGITS),
         "occurred_at": datetime.fromtimestamp(event["created"], UTC).isoformat(),
     }
 
