@@ -12,8 +12,6 @@
 # shellcheck source=one-machine/base-backup.sh
 . "$script_dir/base-backup.sh"
 
-# Tells the connector that `kept` has every payment file that the bank may have.
-copy_marker=restored-from-copy
 secrets_tar=$progress_dir/secrets.tar
 replay_seconds=86400
 # PostgreSQL asks for a log file again every five seconds.
@@ -35,9 +33,9 @@ main() {
     else
         require_backup
         is_done release || require_python_for_backup
-        # Before the question, whose answer can delete the marker of a machine that still runs.
         owns_storage || require_quiet_storage
-        ask_about_storage
+        describe_storage
+        mark_done checks
     fi
     is_done secrets || ask_backup_key
 
@@ -75,7 +73,7 @@ restore_files() {
     step release "Installing the release that made the backup" install_backup_release
     step take-over "Taking over the storage" take_over_storage
     step kept "Restoring the connector's files" restore_bank_files
-    apply_distrust
+    delete_copy_marker
 }
 
 restore_servers() {
@@ -129,35 +127,16 @@ require_python_for_backup() {
 # Prints nothing for an unknown release.
 commit_of_backup_release() { commit_of "$(limited 60 sed 's/^holdfast //' "$storage/release" 2>/dev/null)"; }
 
-ask_about_storage() {
-    local last_write answer
+# An old last write shows a storage that was rolled back, or the wrong one.
+describe_storage() {
+    local last_write
     last_write=$(list_storage_files | tail -1)
     last_write=${last_write%%.*}
     cat <<END
 The storage's owner: $(read_storage_owner)
 Its last write:      $(date -u -d "@$last_write" +%FT%TZ), $((($(date +%s) - last_write) / 60)) minutes ago
 
-A running machine writes every minute. If yours ran after that time, this storage may lack payments
-that the bank has got, and a wrong "no" pays them twice.
-
 END
-    ask answer "Was this storage ever rolled back, failed over, copied or replaced? (yes, no or unknown) "
-    answer=${answer,,}
-    [[ $answer =~ ^(yes|no|unknown)$ ]] || fail "the answer must be yes, no or unknown. Nothing was changed; run restore again."
-    mark_done checks
-    if [ "$answer" != no ]; then
-        mark_done distrust
-        delete_copy_marker
-        echo "Payments will be in doubt until the bank's list is confirmed."
-        echo "Taking over a copy does not shut out the old machine: destroy it, and have the bank revoke any client's access."
-    fi
-}
-
-# On the storage itself, so that no later restore can trust it either.
-delete_copy_marker() {
-    [ -d "$storage/kept" ] || return 0
-    rm -f "$storage/kept/$copy_marker"
-    sync "$storage/kept"
 }
 
 take_over_storage() {
@@ -166,10 +145,6 @@ take_over_storage() {
     require_room_for_database
     limited 3600 "$backup_script" take-over
     remember owner "$(cat /var/lib/holdfast-backup/owner)"
-    if is_done distrust; then
-        # An old machine that still ran could write it again until now.
-        delete_copy_marker
-    fi
     if [ "$(basename "$(newest_secrets)")" != "$(basename "$(recall archive)")" ]; then
         rm "$progress_dir"/{secrets,files,release}.done
         fail "the storage has got other secrets since they were decrypted, so the old machine may still run. Shut it down."
@@ -247,17 +222,15 @@ restore_bank_files() {
     create_bank_folders
 }
 
-# In each run until Holdfast starts: the operator may have learnt of a rollback since, and deleted the storage's marker.
-apply_distrust() {
-    local kept_dir
+# The backup's release may be 0.13 or older, which takes this file as proof that `kept` has every payment file.
+# Each run deletes it until Holdfast starts: a copy that the old machine had begun may end after the take-over.
+delete_copy_marker() {
+    local folder kept_dir
     kept_dir=$(list_bank_folders kept)
-    [[ -e $storage/kept/$copy_marker && -e $kept_dir/$copy_marker ]] || mark_done distrust
-    if is_done distrust; then
-        # A copy that the old machine had begun may have ended after the take-over.
-        delete_copy_marker
-        rm -f "$kept_dir/$copy_marker"
-        sync "$kept_dir"
-    fi
+    for folder in "$storage/kept" "$kept_dir"; do
+        rm -f "$folder/restored-from-copy"
+        sync "$folder"
+    done
 }
 
 # --- The database ---
@@ -416,42 +389,35 @@ restore_alerts() {
     start_alerts
 }
 
-# The connector has already accepted the marker as proof for the first loss, but accepts it for no later one.
-print_way_back() {
-    cat <<END
-- If you learn that the storage was rolled back, failed over, copied or replaced after all, do not resume payouts.
-  Deleting $copy_marker is no longer enough. Declare the loss again, which puts payments in doubt:
-    set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
-    holdfast recover declare --since $(recall restored_to) --why "the storage was rolled back"
-  That pauses releases again. Then confirm the bank's list with \`holdfast bank files confirm\`: docs/operate/restore-cases.md#take-back-a-wrong-no
-END
-    if ! reports_unknown_debits; then
-        cat <<END
-- The backup's release does not report a debit of a payment that the storage lacks. Before you resume payouts, look in
-  \`holdfast suspense list\`, and take any debit that nobody can explain for such a rollback.
-END
-    fi
-}
+# Up to 0.13, `bank files confirm` takes only the whole list.
+takes_count_and_total() { grep -rqs --include='*.py' none_in_transit "$(installed_venv)"/lib/*/site-packages/workers; }
 
-# The finding came after 0.11.0.
-reports_unknown_debits() { grep -rqs --include='*.py' debit_without_payment "$venv"/lib/*/site-packages; }
-
-# print_bank_work SINCE
+# print_bank_work SINCE OPERATOR
 print_bank_work() {
-    local shut_out="Have the bank revoke the old machine's access"
+    local restored_to
+    local shut_out="Have the bank revoke the old machine's access, and destroy that machine."
     local statements="Set up the bank's client, and have it fetch all statements and status reports since $1."
     if grep -Eqs '^\s*by_hand\s*=\s*true' "$profile"; then
-        shut_out="Have operators delete their downloads and the bank's unsigned orders"
+        shut_out="Have operators delete their downloaded payment files, and all unsigned orders at the bank."
         # A lost export can have days from long before SINCE.
         statements="Have operators export all days after Holdfast's last statement, up to yesterday, and add them in the console."
     fi
-    if is_done distrust; then
+    restored_to=$(recall restored_to)
+    cat <<END
+- Payments are in doubt, and no statement is read, until operators confirm which payment files the bank has.
+  $shut_out
+  Then look at the bank for all files that it has received since ${restored_to%T*} 00:00 UTC.
+END
+    if takes_count_and_total; then
         cat <<END
-- Payments are in doubt, and no statement is read. $shut_out, and
-  confirm the bank's list of received files: docs/operate/lost-connector.md#end-the-doubt
+  Enter their number and their total in the console, or with:
+    holdfast bank files confirm --none-in-transit --count COUNT --total 'TOTAL' --evidence "the bank's list"  # $2
 END
     else
-        print_way_back
+        cat <<END
+  The backup's release needs all of them in a CSV file, as in docs/operate/lost-connector.md#if-the-figures-differ:
+    holdfast bank files confirm --list received.csv --evidence "the bank's list"  # $2
+END
     fi
     echo "- $statements"
 }
@@ -467,7 +433,7 @@ The database is restored to $(recall restored_to). The restore has paused releas
 What remains is explained in docs/operate/restore.md#4-repeat-what-was-lost:
 
 END
-    print_bank_work "$since"
+    print_bank_work "$since" "${operators[0]}"
     cat <<END
 - Send each shop its events again, and have it resend its own since that time:
 END

@@ -5,7 +5,7 @@ import hmac
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
 from http import HTTPStatus
@@ -130,8 +130,6 @@ def run_connector(runner: Runner) -> None:
         "watch": _watching(engine, profile, vault, lock, keyring, book=book),
     }
     serve(runner, address, create_app(book, credentials, lambda: _describe_link(bank_side)), loops, wake=wake)
-    with suppress(OSError):
-        completeness.stamp(is_last=True)
 
 
 def _set_up_exchange(

@@ -117,6 +117,21 @@ class Operators:
         self.open_proposal()
         self.approve()
 
+    def confirm_received_files(self, count, total):
+        """End the doubt after a restore, from the to-do list."""
+        self.ada.goto("/todo?kind=data_loss")
+        self.ada.get_by_role("link", name="Confirm the bank's list").first.click()
+        expect(self.ada.get_by_text("All files received since")).to_be_visible()
+        self.ada.get_by_label("No file can still reach the bank").check()
+        self.ada.get_by_label("Number of files at the bank").fill(str(count))
+        self.ada.get_by_label("Their total").fill(total)
+        self.ada.get_by_label("Evidence").fill("The online banking")
+        self.check_screen(self.ada, "received-files")
+        self.confirm("The machine was lost")
+        self.open_proposal()
+        self.check_screen(self.ben, "received-files-proposal")
+        self.approve()
+
     def wait_for_payments(self, count_and_sum):
         self.wait_for_text("/", count_and_sum)
 

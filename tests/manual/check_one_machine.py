@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.integration.holdfast.deploy.install_page import PAGES
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     DOMAIN,
@@ -41,11 +40,9 @@ RESTORE = read_commands("restore.md", "Restore on an empty machine")
 IMPORT = read_commands("restore.md", "Import a lost payout")
 RETURN = read_commands("restore-cases.md", "Return to the old machine")
 [END_THE_LOSS] = [command for command in RESTORE if "recover resume" in command]
-CONFIRM_THE_LIST = re.search(r"holdfast bank files confirm .*", (PAGES / "lost-connector.md").read_text())[0]
 
 _SETTINGS = "/etc/holdfast/machine.conf"
 _PROFILE = "/var/lib/holdfast-bank/profile.toml"
-_MARKER = "/mnt/backup/kept/restored-from-copy"
 _GIT = "git -C /opt/holdfast/source -c user.name=test -c user.email=test@example.com"
 _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
 _MEMORY = (
@@ -309,17 +306,16 @@ def restore_with_interruptions(shell, key):
     command = shell.left[0]
     assert_refused(shell, "restore", "nothing is mounted", arrange="umount /mnt/backup")
     on_debian_12 = f"{edited('/etc/os-release', 's/13/12/')}; mount -t tmpfs none /etc/postgresql"
-    assert_refused(shell, "restore", "on an empty Debian 13", arrange=on_debian_12, given=f"yes\n{key}\n")
-    assert_refused(shell, "restore", "must be yes, no or unknown", given=f"\n{key}\n")
+    assert_refused(shell, "restore", "on an empty Debian 13", arrange=on_debian_12, given=f"{key}\n")
     owner = machine.run("cat /mnt/backup/owner")
     wrong_key = find_backup_key(machine.run("age-keygen"))
-    printed = shell.type(command, given=f"no\n{wrong_key}\n", exit_code=1)
+    printed = shell.type(command, given=f"{wrong_key}\n", exit_code=1)
     assert re.search(r"last write: +\d{4}-", printed)
     assert "does not open" in printed
     assert machine.run("cat /mnt/backup/owner") == owner
 
-    shell.kill(command, when="test -e /opt/holdfast/venv/bin/pip", given=f"no\n{key}\n")
-    shell.kill(command, when="test -e /var/lib/postgresql/17/main/backup.manifest", given="no\n")
+    shell.kill(command, when="test -e /opt/holdfast/venv/bin/pip", given=f"{key}\n")
+    shell.kill(command, when="test -e /var/lib/postgresql/17/main/backup.manifest")
     check_guards_of_a_continued_restore(shell, command)
     shell.kill(command, when="grep -q 'Ending the database' /run/output")
     # PostgreSQL forgets how far it has replayed.
@@ -336,7 +332,7 @@ def restore_with_interruptions(shell, key):
 
     for lost in ("withdrawals WHERE seller_id = 's-3'", "payments WHERE order_id = 'o-5'"):
         assert machine.sql(f"SELECT count(*) FROM {lost}") == "0\n", "the loss is not real"
-    assert "Payments are in doubt" not in printed
+    assert "bank files confirm --none-in-transit --count" in printed
     assert "Set up the bank's client" in printed
     check_restored_files(shell)
     check_listeners_and_alerts(shell)
@@ -415,6 +411,7 @@ def assert_loss_stays_open(shell, finding):
 
 def recover(world, shell, lost_payout):
     world.point_to(shell)
+    world.confirm_received_files()
     repeat_what_was_lost(world, shell, lost_payout)
     shell.type(IMPORT[1], exit_code=1)
     assert_loss_stays_open(shell, lost_payout.payment.end_to_end_id)
@@ -424,19 +421,15 @@ def recover(world, shell, lost_payout):
 
 
 def recover_from_snapshot(world, shell, key, payouts):
-    """Two payouts have left since the snapshot, whose marker says that it has all."""
-    shell.machine.run("test -e /storage/kept/restored-from-copy")
-    assert "Payments are in doubt" in restore(shell, key, answer="yes")
-    shell.machine.run("test ! -e /var/lib/holdfast-kept/hausbank/restored-from-copy")
+    """Two payouts have left since the snapshot."""
+    assert "Payments are in doubt" in restore(shell, key)
     world.point_to(shell)
     [owners_shell] = [command for command in RESTORE if "set-up.env" in command]
     shell.type(owners_shell)
     assert_loss_stays_open(shell, "payments_in_doubt")
     assert "doubt" in shell.type(END_THE_LOSS, exit_code=1)
 
-    shell.machine.run("cat > /home/ada/received.csv", world.list_received_files().encode())
-    shell.type(f"sudo -iu ada {CONFIRM_THE_LIST}")
-    shell.type(IMPORT[-1])
+    world.confirm_received_files(missing=[payout.payment for payout in payouts])
     repeat_what_was_lost(world, shell, payouts[-1])
     first, second = payouts
     assert_loss_stays_open(shell, first.payment.end_to_end_id)
@@ -487,11 +480,9 @@ def return_to_the_old_machine(world, old, last_payout):
     assert "Return to the old machine" in old.type("holdfast-backup take-over", exit_code=1)
     assert world.collect() == []
 
-    machine.run(f"test -e {_MARKER}")
     old.values["nano /etc/fstab"] = "mkdir /empty && sed -i 's,^/storage,/empty,' /etc/fstab"
     old.open_page(RETURN)
     old.type_the_rest()
-    machine.run("test ! -e /storage/kept/restored-from-copy")
     world.debit(world.wait_for_payment())
     world.wait_for_event("payout.settled", withdrawal_id=withdrawal_id)
     assert_each_seller_is_paid_once(world)

@@ -150,7 +150,11 @@ def test_manual_banking_pays_each_withdrawal_once_although_the_machine_is_lost(t
         with site.operators(open_tab) as operators:
             operators.wait_for_text("/bank", taken_file)
             operators.check_screen(operators.ada, "bank-during-the-restore")
+            operators.confirm_received_files(2, "140.00 EUR")
             steps.add_the_credit(site, operators, portal)
+            # The console has done step 4.1.
+            while "events replay" not in new.left[0]:
+                new.left.popleft()
             new.type_the_rest()
             steps.pay_only_what_is_new_after_the_restore(site, operators, portal, frozen_id)
             rehearse_beside_a_waiting_payment(site, operators, key)

@@ -1,11 +1,11 @@
 """
-Restores that go wrong: a trial, a damaged backup and a wrong `no`. Part of `make test-one-machine`.
+A planned move, and restores that go wrong: a trial, damaged backups, and a copy without the last file.
 
-Two machines run at a time, and the first restore watches the storage for its real 90 seconds.
+Part of `make test-one-machine`. Two machines run at a time, and a restore that goes wrong watches the storage
+for its real 90 seconds.
 """
 
 import json
-import re
 import subprocess
 
 import pytest
@@ -13,17 +13,15 @@ import pytest
 from tests.manual.check_one_machine import END_THE_LOSS, RESTORE, copy_storage
 from tests.manual.machine import CHECKOUT
 from tests.manual.outside_world import ACCOUNTS, World
-from tests.manual.root_shell import SCRIPT, empty_machine, go_live, make_repository, read_commands
+from tests.manual.root_shell import SCRIPT, empty_machine, go_live, make_repository, restore
 
 pytestmark = pytest.mark.timeout(3600)
 
-WAY_BACK = read_commands("restore-cases.md", "Take back a wrong `no`")
 _WATCH = "one-machine/storage-watch.sh"
-_MARKER = "/mnt/backup/kept/restored-from-copy"
 _PGBACKREST = "sudo -iu postgres pgbackrest --stanza=holdfast"
 
 
-def test_seller_is_paid_once_despite_damaged_backups_and_an_operators_mistake(tmp_path):
+def test_seller_is_paid_once_despite_damaged_backups_and_a_copy_without_the_last_file(tmp_path):
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
     snapshot = tmp_path / "snapshot"
@@ -45,14 +43,32 @@ def test_seller_is_paid_once_despite_damaged_backups_and_an_operators_mistake(tm
 
         stop_at_a_damaged_log_file(new, key, backups)
         restore_from_the_older_backup(new, backups)
-        take_back_the_wrong_no(world, new)
-        resume_without_paying_again(world, new, withdrawal_id)
+        resume_without_paying_again(world, new, withdrawal_id, missing=world.received)
+        new.type(f"{SCRIPT} rehearse", given=f"{key}\n")
 
         with empty_machine(tmp_path / "third", repository, storage) as third:
             third.machine.run("cat > acme.api-key", shop_key)
             shut_out_and_give_up_a_log_file(third, new, key)
             resume_without_paying_again(world, third, withdrawal_id)
             third.type(f"{SCRIPT} rehearse", given=f"{key}\n")
+
+
+def test_planned_move_pays_each_seller_once(tmp_path):
+    repository = tmp_path / "repository"
+    storage = tmp_path / "storage"
+    make_repository(repository)
+    storage.mkdir()
+    with empty_machine(tmp_path / "old", repository, storage) as old:
+        key = go_live(old)
+        world = World(old, tmp_path)
+        withdrawal_id = let_a_payout_wait(world)
+        pay_the_waiting_payout(world)
+        shop_key = old.machine.run("cat acme.api-key").encode()
+    with empty_machine(tmp_path / "new", repository, storage) as new:
+        new.machine.run("cat > acme.api-key", shop_key)
+        restore(new, key)
+        resume_without_paying_again(world, new, withdrawal_id)
+        assert "has passed" in new.type(f"{SCRIPT} rehearse", given=f"{key}\n")
 
 
 def list_backups(shell):
@@ -104,16 +120,16 @@ def open_the_page(shell):
 
 def let_only_the_log_change(shell):
     shell.machine.run("systemctl stop holdfast-backup.timer holdfast-backup-files.timer")
-    shell.machine.run(f"systemctl start holdfast-backup-files; test -e {_MARKER}")
+    shell.machine.run("systemctl start holdfast-backup-files")
 
 
 def try_a_restore_beside_production(spare, production):
     let_only_the_log_change(production)
     open_the_page(spare)
-    printed = spare.type(f"{SCRIPT} restore", given="unknown\nunknown\n", exit_code=1)
+    printed = spare.type(f"{SCRIPT} restore", given="yes\n", exit_code=1)
     assert "holdfast-machine rehearse" in printed
     assert "==>" not in printed
-    production.machine.run(f"holdfast-backup is-owner; test -e {_MARKER}")
+    production.machine.run("holdfast-backup is-owner")
 
 
 def damage(shell, pattern):
@@ -127,7 +143,7 @@ def damage(shell, pattern):
 def stop_at_a_damaged_log_file(shell, key, backups):
     first_log = backups[-1]["archive"]["start"]
     path = damage(shell, f"archive/holdfast/*/*/{first_log}-*")
-    printed = shell.type(f"{SCRIPT} restore", given=f"no\n{key}\n\n", exit_code=1)
+    printed = shell.type(f"{SCRIPT} restore", given=f"{key}\n\n", exit_code=1)
     assert "for 90 seconds" in printed
     assert "shut it out" not in printed
     assert f"The log file {first_log} in" in printed
@@ -147,28 +163,9 @@ def restore_from_the_older_backup(shell, backups):
     assert shell.machine.sql("SELECT order_id FROM payments ORDER BY 1") == "o-1\no-2\n"
 
 
-def take_back_the_wrong_no(world, shell):
-    """The payout has left, but waits in the restored database, and no statement shows it yet."""
-    # The connector deletes its own marker when it accepts the copy as proof.
-    shell.machine.wait_for("test ! -e /var/lib/holdfast-kept/hausbank/restored-from-copy")
-    shell.machine.run(f"rm -f {_MARKER}")
-    printed = shell.type(f"{SCRIPT} restore")
-    shell.values["2026-11-23T14:05:00Z"] = re.search(r"is restored to (\S+)\. ", printed)[1]
-    rest_of_the_restore = list(shell.left)
-    shell.left.clear()
-
-    shell.open_page(WAY_BACK)
-    shell.type_up_to("recover declare")
-    assert shell.fill_in(shell.left[0]) in printed
-    assert "payments_in_doubt" in shell.type_through("recover report", exit_code=1)
-    assert "doubt" in shell.type(END_THE_LOSS, exit_code=1)
-    shell.machine.run("cat > /home/ada/received.csv", world.list_received_files().encode())
-    shell.type_the_rest()
-    shell.open_page(rest_of_the_restore)
-
-
-def resume_without_paying_again(world, shell, withdrawal_id):
+def resume_without_paying_again(world, shell, withdrawal_id, missing=()):
     world.point_to(shell)
+    world.confirm_received_files(missing)
     world.deliver_statements()
     shell.type_up_to(END_THE_LOSS)
     shell.machine.wait_for(". /run/variables; holdfast recover report")
@@ -185,7 +182,7 @@ def shut_out_and_give_up_a_log_file(shell, stolen, key):
     open_the_page(shell)
     first_log = newest["archive"]["start"]
     shell.machine.run(f"rm /mnt/backup/database/archive/holdfast/*/*/{first_log}-*")
-    answers = ["shut it out", "no", key, oldest["label"], "lose them"]
+    answers = ["shut it out", key, oldest["label"], "lose them"]
     printed = shell.type(f"{SCRIPT} restore", given="\n".join(answers) + "\n")
     assert f"The log file {first_log} in" in printed
     assert "The replay ends at" in printed

@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.holdfast.deploy.install_page import read_page
 from tests.manual.check_one_machine import END_THE_LOSS, copy_storage
-from tests.manual.outside_world import ACCOUNTS, World
+from tests.manual.outside_world import ACCOUNTS, PAGES_FIGURES, World
 from tests.manual.root_shell import (
     COMMIT_OF_0_12,
     COMMIT_OF_0_13,
@@ -35,6 +35,8 @@ pytestmark = pytest.mark.timeout(3600)
 DECRYPT = re.search(r"rsync .* decrypt .*", read_page("lost-connector.md"))[0]
 _ROLLED_BACK = "this machine was rolled back"
 _KEPT = "/var/lib/holdfast-kept/hausbank"
+# Releases up to 0.13 write it, and take it as proof that the copy has every payment file.
+_MARKER = "kept/restored-from-copy"
 _DONE = "/srv/hausbank/done"
 _COUNT_HEARTBEATS = "journalctl --sync; journalctl -b -u heartbeat | { grep -c 'GET /heartbeat' || true; }"
 
@@ -143,7 +145,8 @@ def test_upgrade_from_0_12_encrypts_the_storage_and_shuts_out_older_snapshots(tm
         assert "has passed" in new.type(f"{SCRIPT} rehearse", given=f"{key}\n")
 
     with empty_machine(tmp_path / "from-plain", repository, tmp_path / "plain", debian=12) as new:
-        recover(before_upgrade, new, key, shop_key, [])
+        assert (tmp_path / "plain" / _MARKER).exists()
+        recover(before_upgrade, new, key, shop_key, [], is_old_release=True)
         before_upgrade.pay_out("s-2")
         assert_paid_once(before_upgrade, ["s-1", "s-2"])
         assert "has passed" in new.type(f"{SCRIPT} rehearse", given=f"{key}\n")
@@ -245,11 +248,19 @@ def check_rehearsal_finds_damage(shell, key):
     shell.machine.run("test -e /mnt/backup/done/1.xml")
 
 
-def recover(world, shell, key, shop_key, unbooked_payments):
+def recover(world, shell, key, shop_key, unbooked_payments, *, is_old_release=False):
     """Follow the restore's page, while the bank books the payments that it has got."""
     shell.machine.run("cat > acme.api-key", shop_key.encode())
-    assert "Payments are in doubt" not in restore(shell, key)
+    printed = restore(shell, key)
+    shell.machine.run(f"test ! -e /storage/{_MARKER}; test ! -e {_KEPT}/restored-from-copy")
     world.point_to(shell)
+    if is_old_release:
+        whole_list = world.write_received_files(world.received)
+        assert f"bank files confirm {whole_list}" in printed
+        shell.values[f"--none-in-transit {PAGES_FIGURES}"] = whole_list
+        shell.type_through("proposal approve")
+    else:
+        world.confirm_received_files()
     world.deliver_statements()
     for payment in unbooked_payments:
         world.debit(payment)

@@ -362,7 +362,7 @@ def check_refusal_on_debian_13(folder, key):
         shell.open_page(read_commands("restore.md", "Restore on an empty machine"))
         shell.type_up_to("holdfast-machine restore")
         before = shell.machine.run(list_files)
-        printed = shell.type_through("holdfast-machine restore", given=f"yes\n{key}\n", exit_code=1)
+        printed = shell.type_through("holdfast-machine restore", given=f"{key}\n", exit_code=1)
         assert "Run restore on an empty Debian 12" in printed
         assert shell.machine.run(list_files) == before
 
@@ -372,7 +372,7 @@ def check_restore(folder, storage_name, key, release):
     with empty_machine(
         folder / f"from-{storage_name}", folder / "repository", folder / storage_name, debian=12
     ) as shell:
-        restore(shell, key, answer="yes")
+        restore(shell, key)
         assert shell.machine.run("sudo -iu ada holdfast --version") == release
         assert shell.machine.run("cat /storage/release") == release
         assert shell.machine.sql("SELECT order_id FROM payments ORDER BY 1") == "o-1\no-2\n"

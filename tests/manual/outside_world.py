@@ -19,6 +19,7 @@ ACCOUNTS = {
     "s-4": "DE02300209000106531065",
 }
 PRICE_MINOR = 1250
+PAGES_FIGURES = "--count 2 --total '300.00 EUR'"
 _OWN_MONEY_MINOR = 10_000
 _FOLDER = "/srv/hausbank"
 _API = f"https://escrow.{DOMAIN}/v1"
@@ -136,19 +137,38 @@ class World:
         for name in machine.attempt(f"ls {_FOLDER}/out/*.xml").stdout.decode().split():
             (file := self._folder / "payment.xml").write_text(machine.run(f"cat {name}; rm {name}"))
             received_file = read_payment_file(file)
-            self._files.append(received_file)
+            self._files.append((datetime.now(UTC).date(), received_file))
             payments += received_file.payments
         self.received += payments
         return payments
 
-    def list_received_files(self):
-        """Return the bank's answer in the format of `holdfast bank files confirm`."""
+    def count_received_files(self):
+        """Return the bank's figures, as options of `holdfast bank files confirm`."""
+        files = [file for day, file in self._files if day >= self.shell.list_start]
+        total_minor = sum(payment.amount_minor for file in files for payment in file.payments)
+        return f"--count {len(files)} --total '{_as_decimal(total_minor)} EUR'"
+
+    def write_received_files(self, payments):
+        """Give Ada a list of the files that have these payments; return its option."""
         rows = ["file,end_to_end_id,amount,currency,account"]
-        for file in self._files:
+        for _, file in self._files:
             [payment] = file.payments
-            amount = _as_decimal(payment.amount_minor)
-            rows.append(f"{file.message_id},{payment.end_to_end_id},{amount},EUR,{payment.payee_account}")
-        return "\n".join(rows) + "\n"
+            if payment in payments:
+                amount = _as_decimal(payment.amount_minor)
+                rows.append(f"{file.message_id},{payment.end_to_end_id},{amount},EUR,{payment.payee_account}")
+        self.shell.machine.run("cat > /home/ada/received.csv", "\n".join(rows).encode())
+        return "--list received.csv"
+
+    def confirm_received_files(self, missing=()):
+        """Type the restore's step 4.1. The restored `kept` lacks the files of the `missing` payments."""
+        shell = self.shell
+        shell.type_up_to("bank files confirm")
+        command = shell.left.popleft().replace(PAGES_FIGURES, self.count_received_files())
+        if missing:
+            assert "payments of each missing file" in shell.type(command, exit_code=1)
+            command += f" {self.write_received_files(missing)}"
+        shell.type(command)
+        shell.type_through("proposal approve")
 
     def wait_for_payment(self):
         [payment] = self._wait(self.collect, "a payment file")

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections import deque
 from contextlib import contextmanager
+from datetime import date
 
 from tests.integration.holdfast.deploy.install_page import read_page
 from tests.manual.machine import CHECKOUT, Machine
@@ -243,6 +244,8 @@ class RootShell:
         self.machine = machine
         self.values = dict(_OURS)
         self.left = deque()
+        # The first day of the bank's list that a restore asks for.
+        self.list_start = None
 
     def open_page(self, commands):
         assert not self.left, f"never typed: {self.left}"
@@ -269,6 +272,8 @@ class RootShell:
             self.values["BANK_PUBLIC_KEY"] = bank_key[1]
         if since := re.search(r"events replay --shop acme (--since \S+)", printed):
             self.values["--since SINCE"] = since[1]
+        if list_start := re.search(r"has received since (\S+) 00:00 UTC", printed):
+            self.list_start = date.fromisoformat(list_start[1])
         return printed
 
     def type_up_to(self, phrase):
@@ -400,7 +405,7 @@ def go_live_as_0_10(shell):
     return key
 
 
-def restore(shell, key, answer="no"):
+def restore(shell, key):
     """Type the restore's page through the script, and leave the rest open; return what the script prints."""
     shell.open_page(read_commands("restore.md", "Restore on an empty machine"))
-    return shell.type_through("holdfast-machine restore", given=f"{answer}\n{key}\n")
+    return shell.type_through("holdfast-machine restore", given=f"{key}\n")

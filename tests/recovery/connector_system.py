@@ -224,9 +224,19 @@ class Site:
         assert exit_code == 1, printed
         return printed
 
+    def figures_of_the_bank(self):
+        total = f"{sum(self.paid().values()) / 100:.2f} EUR"
+        return ("--count", str(len(self.files())), "--total", total)
+
+    def confirm_command(self, *options):
+        return ("bank", "files", "confirm", "--none-in-transit", *options, "--evidence", "a letter", *BY_TWO)
+
+    def confirm_figures(self):
+        self.system.holdfast(*self.confirm_command(*self.figures_of_the_bank()))
+
     def confirm_list(self):
-        listed = ("--list", self.list_of_the_bank(), "--evidence", "a letter")
-        self.system.holdfast("bank", "files", "confirm", *listed, *BY_TWO)
+        listed = ("--list", self.list_of_the_bank())
+        self.system.holdfast(*self.confirm_command(*self.figures_of_the_bank(), *listed))
 
     def import_payout(self, withdrawal, seller):
         named = (

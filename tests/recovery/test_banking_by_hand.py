@@ -6,6 +6,7 @@ from tests.console import banking_by_hand as steps
 from tests.console.browser import chromium
 from tests.recovery.by_hand_site import site
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.days import stay_within_one_day
 from tests.workflow_support.portal import running_portal
 
 __all__ = ["site"]
@@ -14,6 +15,7 @@ pytestmark = pytest.mark.timeout(900)
 
 
 def test_manual_banking_pays_each_withdrawal_once_despite_a_lost_machine(site, tmp_path):
+    stay_within_one_day(600)
     with running_portal(tmp_path, iso.OURS, days=steps.BANK_DAYS) as portal, chromium() as open_tab:
         operators = steps.Operators(open_tab, site.ada, site.ben)
         steps.fund_orders_with_an_export(site, operators, portal)
@@ -28,6 +30,7 @@ def test_manual_banking_pays_each_withdrawal_once_despite_a_lost_machine(site, t
         site.restore()
 
         operators = steps.Operators(open_tab, site.ada, site.ben)
+        operators.confirm_received_files(2, "140.00 EUR")
         steps.add_the_credit(site, operators, portal)
         site.end_the_data_loss()
         steps.pay_only_what_is_new_after_the_restore(site, operators, portal, frozen_id)

@@ -21,6 +21,7 @@ from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.recovery.manual_site import Site, an_order, commands_of, open_for_business
 from tests.workflow_support import outsider
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.days import stay_within_one_day
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(2400)]
 
@@ -32,6 +33,7 @@ acme-cards,payout-481,1001,payment,pay_81,100.00,2.00,98.00,EUR
 
 @pytest.fixture
 def site(tmp_path):
+    stay_within_one_day(600)
     for name in ("servers", "machine"):
         (tmp_path / name).mkdir()
     servers = PlainServers(tmp_path / "servers")
@@ -176,8 +178,11 @@ def recover(site, shop, lost, commands):
     assert [what for what, _ in site.findings() if what == "payments_in_doubt"], (
         "the connector was stopped too"
     )
-    received = "".join(f"{file.name},,,,\n" for file in (site.folder / "bank" / "out").glob("*.xml"))
-    (site.folder / "received.csv").write_text(f"file,end_to_end_id,amount,currency,account\n{received}")
+    files = [*(site.folder / "bank" / "out").glob("*.xml")]
+    total_minor = sum(payment.amount_minor for payment in site.payments())
+    site.values["--count 2 --total '300.00 EUR'"] = (
+        f"--count {len(files)} --total '{total_minor / 100:.2f} EUR'"
+    )
     site.as_ada(commands_of("lost-connector.md", "End the doubt")[0])
     site.entry_of(4_400)
     site.as_owner(first_report, exit_code=1)

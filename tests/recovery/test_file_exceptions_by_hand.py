@@ -66,13 +66,16 @@ def take_on(site, operators, day):
     return file, content
 
 
-def restore(site, open_tab):
+def restore(site, open_tab, total):
+    """The bank has received one file today."""
     site.lose_the_machine()
     site.restore()
+    operators = steps.Operators(open_tab, site.ada, site.ben, inspects=True)
+    operators.confirm_received_files(1, total)
     site.end_the_data_loss()
     # The timers of the next status checks are lost too, and the overdue scan asks after an hour.
     sql(site.system, "UPDATE transfers SET touched_at = touched_at - interval '1 day' WHERE ended_at IS NULL")
-    return steps.Operators(open_tab, site.ada, site.ben, inspects=True)
+    return operators
 
 
 def wait_for_transfers(site, *expected):
@@ -122,7 +125,7 @@ def test_signer_removes_one_payment(site, open_tab):
     site.check_books(operators, paid_on)
     assert site.count("payout_pauses") == 0
 
-    operators = restore(site, open_tab)
+    operators = restore(site, open_tab, "70.00 EUR")
     wait_for_transfers(site, *ended)
     operators.wait_for_text(f"/bank/file?id={file}", "The bank has paid 2 of this file's 3 payments")
     operators.check_screen(operators.ada, "left-out-done")
@@ -159,7 +162,7 @@ def test_file_is_a_day_old(site, open_tab):
     assert content == with_execution_day(stale, fresh_day)
     operators.check_before_signing(file, steps.FIRST_ACCOUNT)
 
-    operators = restore(site, open_tab)
+    operators = restore(site, open_tab, "40.00 EUR")
     operators.wait_for_text("/bank", "No payment waits to be taken.")
     assert sql(site.system, "SELECT execution_day FROM connector.payment_files") == [(fresh_day,)]
     today = datetime.now(UTC).date()

@@ -1,13 +1,12 @@
 """Real restores beside the ISO 20022 connector, and with its disk: each seller gets their sales, once."""
 
-import shutil
-import signal
 from datetime import timedelta
 
 import pytest
 
 from tests.recovery.connector_system import ACCOUNTS, BY_TWO, Site
 from tests.recovery.restored_system import report
+from tests.workflow_support.days import stay_within_one_day
 from tests.workflow_support.system import WORKERS, sql
 
 pytestmark = pytest.mark.timeout(900)
@@ -18,6 +17,7 @@ RESUME = ("recover", "resume", *BY_TWO)
 
 @pytest.fixture
 def site(postgres, broker, tmp_path):
+    stay_within_one_day(300)
     site = Site(postgres, broker, tmp_path)
     yield site
     site.system.close()
@@ -60,10 +60,12 @@ def test_after_a_lost_machine_each_seller_is_paid_once(site, kept, statement_com
     if shop == "repeats":
         site.shop.publish(*requests)
         site.wait(lambda: len(sql(system, "SELECT 1 FROM transfers")) == 2, "both are accepted again")
+    site.await_findings(payments_in_doubt=1)
+    assert "in doubt" in site.refuses(*RESUME)
     if kept == "backup":
-        site.await_findings(payments_in_doubt=1)
-        assert "in doubt" in site.refuses(*RESUME)
         site.confirm_list()
+    else:
+        site.confirm_figures()
     if shop == "forgets":
         site.await_findings(transfer_unknown_to_us=2)
         system.holdfast_of_the_owner(site.import_payout("w-1", "s-a"), site.import_payout("w-2", "s-b"))
@@ -76,26 +78,17 @@ def test_after_a_lost_machine_each_seller_is_paid_once(site, kept, statement_com
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("connector", ["keeps running", "is killed", "is stopped first", "was just upgraded"])
-def test_payouts_resume_automatically_if_the_connectors_folders_survive_the_restore(site, connector):
+@pytest.mark.parametrize("connector", ["keeps running", "is restarted"])
+def test_payouts_resume_without_the_banks_list_only_if_the_connector_keeps_running(site, connector):
     system = site.open().system
-    if connector == "was just upgraded":
-        site.connector.kill()
-        shutil.rmtree(site.disk / "kept" / ".local")
-        site.connector.start()
     _, statement = pay_both(site)
-    site.await_checkpoint()
-    site.postgres.archive_all()
-    if connector == "is stopped first":
-        site.connector._process.send_signal(signal.SIGTERM)
-    for name in WORKERS:
-        system.processes[name].kill()
-    if connector == "is stopped first":
-        assert site.connector.ends_by_itself() == 0
-    site.postgres.restore(site.moment)
-    if connector in ("is killed", "was just upgraded"):
+    site.restore_database()
+    if connector == "is restarted":
         site.connector.kill()
     site.start()
+    if connector == "is restarted":
+        site.await_findings(payments_in_doubt=1)
+        site.confirm_figures()
     site.wait(lambda: sql(system, "SELECT ended_by FROM forgotten") == [("holdfast",)], "payouts resume")
     site.deliver(statement)
     await_settled(site, "w-1", "w-2")
@@ -195,6 +188,7 @@ def test_lost_payout_with_an_unknown_withdrawal_id_is_charged_to_its_seller(site
     site.restore_folders(site.copy)
     site.rebuild_broker()
     site.start()
+    site.confirm_figures()
     site.await_findings(transfer_unknown_to_us=1)
     [[finding]] = report(system)[1].values()
     transfer = finding["subject"]

@@ -83,6 +83,7 @@ def test_refund_paid_by_hand_leaves_once_despite_a_lost_machine(site):
         assert site.count("refunds WHERE state = 'failed'") == 1
         site.restore()
         operators = steps.Operators(open_tab, site.ada, site.ben)
+        operators.confirm_received_files(0, "0.00 EUR")
         operators.add(with_debit)
         wait_until(lambda: site.count("bank_debits"), "the debit is booked again")
         operators.ada.goto("/todo?kind=failed_refunds")

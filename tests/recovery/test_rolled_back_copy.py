@@ -5,14 +5,13 @@ import shutil
 import pytest
 
 from tests.recovery.connector_system import ACCOUNTS, BY_TWO, Site
-from tests.recovery.restored_system import database_time, report
+from tests.recovery.restored_system import database_time
 from tests.workflow_support.days import stay_within_one_day
 from tests.workflow_support.system import WORKERS, sql
 
 pytestmark = pytest.mark.timeout(900)
 
 PAYOUT = 20_000
-MARKER = "restored-from-copy"
 
 
 @pytest.fixture
@@ -33,7 +32,7 @@ def pay_after_a_snapshot(site):
     system.holdfast("payouts", "pause", "--why", "so that one waits")
     site.request("w-1", "s-a", PAYOUT)
     site.wait(lambda: sql(system, "SELECT FROM transfers"), "w-1 waits")
-    site.wait((site.copy / MARKER).exists, "the copy is complete")
+    site.wait((site.copy / ".id").exists, "the copy has begun")
     shutil.copytree(site.copy, site.folder / "snapshot")
     site.moment = database_time(site.postgres)
     system.holdfast("payouts", "resume", "--why", "the snapshot is taken")
@@ -47,7 +46,7 @@ def declare_loss(site):
 
 
 def restore_from_the_snapshot(site):
-    """Restore as `holdfast-machine restore` does if the operator states that nothing was rolled back."""
+    """Restore as `holdfast-machine restore` does."""
     site.restore_database(stopping=(*WORKERS, "bank"))
     shutil.rmtree(site.copy)
     shutil.copytree(site.folder / "snapshot", site.copy)
@@ -55,7 +54,7 @@ def restore_from_the_snapshot(site):
     site.rebuild_broker()
     declare_loss(site)
     site.start()
-    site.await_findings()
+    site.await_findings(payments_in_doubt=1)
 
 
 def write_single_debits(site):
@@ -87,13 +86,26 @@ def resume_and_check(site):
     site.check_day()
 
 
-@pytest.mark.parametrize(
-    "write_statement", [write_single_debits, pytest.param(write_batch_debits, marks=pytest.mark.release)]
-)
-def test_debits_reveal_the_rollback_and_each_seller_is_paid_once(site, write_statement):
+@pytest.mark.release
+def test_banks_figures_reveal_the_rollback_and_each_seller_is_paid_once(site):
     request = pay_after_a_snapshot(site)
-    statement = write_statement(site)
+    statement = write_batch_debits(site)
     restore_from_the_snapshot(site)
+    site.deliver(statement)
+    refusal = site.refuses(*site.confirm_command(*site.figures_of_the_bank()))
+    assert "2 files for 400.00 EUR" in refusal
+
+    site.confirm_list()
+    site.await_findings(transfer_unknown_to_us=1)
+    site.shop.publish(request)
+    resume_and_check(site)
+
+
+def test_debits_reveal_wrong_figures_and_each_seller_is_paid_once(site):
+    request = pay_after_a_snapshot(site)
+    statement = write_single_debits(site)
+    restore_from_the_snapshot(site)
+    site.system.holdfast(*site.confirm_command("--count", "0"))
     site.shop.publish(request)
     site.deliver(statement)
     site.wait(lambda: len(sql(site.system, "SELECT FROM bank_debits")) == 2, "both debits are in suspense")
@@ -102,34 +114,6 @@ def test_debits_reveal_the_rollback_and_each_seller_is_paid_once(site, write_sta
     site.confirm_list()
     site.await_findings()
     assign_debits(site)
-    resume_and_check(site)
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("statement_comes", ["before", "after"])
-def test_declaring_data_loss_again_after_a_storage_rollback_pays_each_seller_once(site, statement_comes):
-    request = pay_after_a_snapshot(site)
-    statement = write_batch_debits(site)
-    restore_from_the_snapshot(site)
-    if statement_comes == "before":
-        site.deliver(statement)
-        site.wait(lambda: len(sql(site.system, "SELECT FROM bank_debits")) == 2, "both are in suspense")
-
-    (site.copy / MARKER).unlink()
-    declare_loss(site)
-    assert "payments_in_doubt" in report(site.system)[1]
-    site.connector.kill()
-    site.start()
-    assert "in doubt" in site.refuses("recover", "resume", *BY_TWO)
-    assert not (site.copy / MARKER).exists()
-
-    site.confirm_list()
-    site.await_findings(transfer_unknown_to_us=1)
-    site.shop.publish(request)
-    if statement_comes == "before":
-        assign_debits(site)
-    else:
-        site.deliver(statement)
     resume_and_check(site)
 
 

@@ -134,11 +134,10 @@ _FIND_OWNER = (
     " deposit or assignment: its money may already be paid out. Return it only once you have ruled out both"
 )
 _ASK_FOR_LIST = (
-    "do not write it off: if the copy of `kept` was rolled back, it may be a payment that Holdfast would"
-    " send again. Have the bank revoke the old machine's access, then ask it for all payment files received"
-    " since the loss began, including future-dated and held ones. Enter that list with `holdfast bank files"
-    " confirm`, and assign the debit to its file with `holdfast suspense match-file`. If you know that it is"
-    " no payment of Holdfast's, such as a charge or a refund paid by hand, book it as what it is"
+    "do not write it off: it may be a payment that `kept` lacks, and that Holdfast would send again. Ask the"
+    " bank for the file that had it, and add that file's payments with `holdfast bank files confirm`."
+    " Then assign the debit to its file with `holdfast suspense match-file`. If the bank confirms that it is"
+    " no payment of Holdfast's, override this finding"
 )
 _REPEAT = (
     "run that command, and have it approved. It keeps its id, so the buyer is not paid twice, and the order's"
@@ -269,7 +268,7 @@ def credits_without_orders(credits_: Sequence[OpenCredit]) -> Iterator[Decision]
 
 
 def debit_without_payment(debit: UnknownDebit) -> Decision:
-    """Return the decision for a debit that may show the copy of `kept` to be incomplete."""
+    """Return the decision for a debit that may show `kept` to be incomplete."""
     quoted_id = f", id {debit.end_to_end_id}" if debit.end_to_end_id else ""
     return Decision(
         DiscrepancyKind.DEBIT_WITHOUT_PAYMENT,
@@ -279,16 +278,14 @@ def debit_without_payment(debit: UnknownDebit) -> Decision:
     )
 
 
-def payments_in_doubt(since: datetime | None, *, is_listed: bool) -> Decision:
+def payments_in_doubt(period: str, *, is_listed: bool) -> Decision:
     """Return the decision for a loss that the connector's folder `kept` is not known to cover."""
-    period = f"since {since.astimezone(UTC):%Y-%m-%d %H:%M} UTC" if since else "so far"
     ask = (
-        "nothing proves that the connector's folder `kept` is complete. If the connector has only just"
-        " started, look again. If it has a `copy_command`, restore `kept` from that copy, unless its storage"
-        " was rolled back. Otherwise have the bank revoke the old machine's access, then ask it for all"
-        f" payment files received {period}, including future-dated and held ones, with each payment's"
-        " end-to-end id, amount and account. A statement is not enough. Enter that list with"
-        " `holdfast bank files confirm`"
+        "only the bank can show that the connector's folder `kept` is complete. Have operators delete their"
+        " downloaded payment files and all unsigned orders at the bank, or have the bank revoke the old"
+        f" client's access. Then get its list of all payment files received {period}, including rejected,"
+        " future-dated and held ones. A statement is not enough. Enter their number and their total in the"
+        " console, or with `holdfast bank files confirm`"
     )
     wait = "the connector has not stored the bank's list yet: keep it running, and look again"
     detail = f"the bank may have payment files that left {period}"

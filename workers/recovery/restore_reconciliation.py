@@ -20,7 +20,8 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import belongs_to_another_server
-from banks.iso20022.payments.completeness_store import find_unproven_losses
+from banks.iso20022.payments.bank_list import describe_period
+from banks.iso20022.payments.completeness_store import find_list_start, find_unproven_losses
 from infra.postgres.states import LossState
 from infra.settings import Settings
 from workers.ordering.lost_decision_store import Standing, find_lost_decisions
@@ -136,9 +137,11 @@ def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) 
         written_off = store.find_written_off(connection)
         others = list(_other_decisions(connection))
         doubts = doubts or find_unproven_losses(connection)
+        period = describe_period(find_list_start(connection))
         recalled = find_recalled_payments(connection)
         findings = find_open_findings(connection)
-    others += [payments_in_doubt(loss.since, is_listed=loss.is_listed) for loss in doubts[:1]]
+    if doubts:
+        others.append(payments_in_doubt(period, is_listed=all(loss.is_listed for loss in doubts)))
     at_bank = {transfer.end_to_end_id: transfer for transfer in listed}
     others += [to_decision(finding, at_bank) for finding in findings]
     others += _payee_decisions(recalled, findings)
@@ -195,7 +198,7 @@ def _other_decisions(connection: Connection) -> Iterator[Decision]:
 
 
 def find_debit_decisions(connection: Connection) -> list[Decision]:
-    """Return a decision for each debit that may be a payment which the copy of `kept` lacks."""
+    """Return a decision for each debit that may be a payment which `kept` lacks."""
     return [debit_without_payment(debit) for debit in find_unknown_debits(connection)]
 
 

@@ -1,6 +1,7 @@
-"""Reads the CSV file in which operators enter the bank's list of received payment files."""
+"""The bank's list of received payment files: its period, and the CSV file in which operators enter it."""
 
 import re
+from datetime import UTC, datetime
 from itertools import islice
 from typing import Final
 
@@ -45,6 +46,11 @@ class ListedFile(Struct, frozen=True):
     # The debited account; by default the profile's first one in the currency.
     from_account: str = ""
     payments: list[ListedPayment] = []
+
+
+def describe_period(since: datetime | None) -> str:
+    """Return the period that a list must cover, as the end of "all files received …"."""
+    return f"since {since.astimezone(UTC):%Y-%m-%d %H:%M} UTC" if since else "so far"
 
 
 def read_bank_list(content: bytes) -> list[ListedFile]:

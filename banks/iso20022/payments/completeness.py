@@ -4,22 +4,18 @@ A process cannot know at its start whether the folder is an older backup. It tru
 has found no data loss, or once each loss has one of these proofs:
 
 - This process trusted the folder before the loss, and is still running.
-- The stamp, which a process renews every second while it trusts the folder, is from after the lost period.
-  A stamp that was itself restored does not count.
-- The folder was restored from the copy that `folders.copy_command` keeps.
 - Two operators have confirmed the bank's list of received files, and the folder has been completed from it.
 
+Nothing in the folder is a proof, because a snapshot or a replica of it would have that too.
 Only the list covers a period from before operators gave up a file that the folder lacks.
 
 Until then, payments are in doubt: none is sent or answered as never seen. Statements wait too, because the
 debit of an unknown payment would be published as something else, and published entries never change.
 """
 
-import os
 import threading
-import time
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import structlog
 from msgspec.structs import replace
@@ -32,25 +28,18 @@ from banks.iso20022.payments.bank_list import ListedFile, ListedPayment
 from banks.iso20022.payments.completeness_store import Proof, UnprovenLoss
 from banks.iso20022.payments.writing import debtor_account
 from banks.iso20022.profile import Profile
-from banks.iso20022.transport.kept_copy import COPY_MARKER, is_whole_copy
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.upload_stages import Upload, UploadStage
 from infra.files import write_whole
-from infra.postgres.engine import read_now
 
 log = structlog.get_logger(__name__)
 
-# A process that stops stamps this far ahead, and its successor uploads nothing until then. So the stamp
-# outlasts the last checkpoint of a relay that is stopped at the same time.
-_LAST_STAMP_AHEAD = timedelta(seconds=5)
-# A stamp whose file has changed later than this after its writing began was put there by a restore.
-_WRITE_SECONDS = 5
 # The record of a file that was made from the bank's list. Every uploaded file has a size.
 _LISTED = Upload(UploadStage.SUBMITTED, may_resend=False)
 
 
 class Completeness:
-    """Keeps the stamp, and ends the doubt. One thread at a time may call `check`."""
+    """Watches the folder, and ends the doubt. One thread at a time may call `check`."""
 
     def __init__(
         self,
@@ -67,35 +56,26 @@ class Completeness:
         self._recall_payments = recall_payments
         self._recall_statements = recall_statements
         self._path = kept.local / "stamp"
-        self._marker = kept.folder / COPY_MARKER
-        # Only at the start: a restore into a running connector's folder may be under way.
-        self._is_copy = profile.folders.copy_command is not None and is_whole_copy(kept)
         self._stamping = threading.Lock()
         self._stamp = self._read_stamp()
-        self._is_own_stamp = self._was_stamped_here()
         self._has_recorded_gaps = False
         self._is_trusted = False
         self._is_doubt_logged = False
-        # The database's time at the monotonic clock's zero, so that stamps continue while it is down.
-        self._zero = datetime.min.replace(tzinfo=UTC)
-        self._uploads_from = 0.0
 
     def is_in_doubt(self, connection: Connection) -> bool:
         return not self._is_trusted or bool(store.find_unproven_losses(connection))
 
     def allows_uploads(self) -> bool:
-        return self._is_trusted and time.monotonic() >= self._uploads_from
+        return self._is_trusted
 
-    def stamp(self, *, is_last: bool = False) -> None:
-        """Renew the stamp if the folder is trusted; needs no database."""
+    def stamp(self) -> None:
+        """Renew the stamp, by which this process notices that the folder was replaced; needs no database."""
         with self._stamping:
             if (found := self._read_stamp()) != self._stamp:
-                # The folder was replaced under this process.
                 self._stamp = found
-                self._is_own_stamp = False
                 self._is_trusted = False
             if self._is_trusted:
-                self._write_stamp(_LAST_STAMP_AHEAD if is_last else timedelta())
+                self._write_stamp()
 
     def check(self) -> bool:
         """Record the proofs that there are; return whether no payment is in doubt."""
@@ -105,16 +85,16 @@ class Completeness:
             is_unchecked = store.is_unchecked(connection)
             losses = store.find_unproven_losses(connection)
             lists = store.find_lists(connection)
-            self._zero = read_now(connection) - timedelta(seconds=time.monotonic())
             self._record_gaps(connection)
         if is_unchecked and not self._is_trusted:
             return False
         if self._is_trusted and not (losses or lists):
             return True
-        proofs = {loss: self._find_proof(loss) for loss in losses if not loss.is_listed}
-        if lists or None in proofs.values():
+        unlisted = [loss for loss in losses if not loss.is_listed]
+        is_proven = all(map(self._ran_through, unlisted))
+        if lists or not is_proven:
             self._is_trusted = False
-        if None in proofs.values():
+        if not is_proven:
             if not self._is_doubt_logged:
                 log.critical("payments_in_doubt", remedy="see `holdfast recover report`")
             self._is_doubt_logged = True
@@ -124,10 +104,11 @@ class Completeness:
         self._recall_statements()
         with self._engine.begin() as connection:
             store.finish_lists(connection, lists)
-            for loss, proof in proofs.items():
-                store.record_proof(connection, loss.forgotten_id, loss.until, proof or Proof.STAMP)
+            for loss in unlisted:
+                store.record_proof(connection, loss.forgotten_id, loss.until, Proof.STAMP)
         if losses:
-            log.warning("kept_is_complete", proofs=[proofs.get(loss, Proof.BANK_LIST) for loss in losses])
+            proofs = [Proof.BANK_LIST if loss.is_listed else Proof.STAMP for loss in losses]
+            log.warning("kept_is_complete", proofs=proofs)
         self._trust()
         return True
 
@@ -139,19 +120,15 @@ class Completeness:
                 self._kept.record_given_up_at(max(times))
             self._has_recorded_gaps = True
 
-    def _find_proof(self, loss: UnprovenLoss) -> Proof | None:
-        given_up_at = self._kept.find_given_up_at()
-        if given_up_at is not None and (loss.since is None or loss.since <= given_up_at):
-            return None
-        if self._is_copy:
-            return Proof.COPY
-        # Such a loss looked like none when this process, or an earlier one, began to trust the folder.
+    def _ran_through(self, loss: UnprovenLoss) -> bool:
+        """Return whether this process has trusted a complete folder since before the loss."""
+        # Such a loss looked like none when this process began to trust the folder.
         if loss.is_declared or loss.since is None:
-            return None
-        # Nothing shows when an assumed loss has ended.
-        stamp = self._stamp if self._is_own_stamp else None
-        has_stamp = not loss.is_assumed and stamp is not None and stamp >= loss.until
-        return Proof.STAMP if self._is_trusted or has_stamp else None
+            return False
+        given_up_at = self._kept.find_given_up_at()
+        if given_up_at is not None and loss.since <= given_up_at:
+            return False
+        return self._is_trusted
 
     def _recall(self, listed: Sequence[ListedFile]) -> bool:
         """Bring `kept` and the journal up to date; return False while the uploader has yet to follow."""
@@ -167,7 +144,7 @@ class Completeness:
             # An older folder lacked them, so they were taken for files that never left.
             store.delete_files(connection, [*filter(kept.has, store.find_abandoned_files(connection))])
             self._recall_payments(connection, always=True)
-            filed = store.find_filed_payments(connection, listed)
+            filed = store.find_files_of_payments(connection, listed)
         extended: set[str] = set()
         for file in listed:
             lacking = [payment for payment in file.payments if payment.end_to_end_id not in filed]
@@ -213,36 +190,17 @@ class Completeness:
 
     def _trust(self) -> None:
         with self._stamping:
-            if self._stamp is not None and not self._is_trusted:
-                ahead = min(self._stamp - self._now(), _LAST_STAMP_AHEAD)
-                self._uploads_from = time.monotonic() + ahead.total_seconds()
-            self._write_stamp(timedelta())
+            self._write_stamp()
             self._is_trusted = True
-            self._is_copy = False
             self._is_doubt_logged = False
 
-    def _now(self) -> datetime:
-        return self._zero + timedelta(seconds=time.monotonic())
-
-    def _write_stamp(self, ahead: timedelta) -> None:
-        # A backup of this folder must not pass for the copy.
-        self._marker.unlink(missing_ok=True)
-        stamp = self._now() + max(ahead, timedelta(seconds=self._uploads_from - time.monotonic()))
-        # By the file system's clock. No restore can set a file's time of change.
-        os.utime(self._kept.local)
-        write_whole(self._path, f"{stamp.isoformat()} {self._kept.local.stat().st_ctime_ns}")
+    def _write_stamp(self) -> None:
+        stamp = datetime.now(UTC).isoformat()
+        write_whole(self._path, stamp)
         self._stamp = stamp
-        self._is_own_stamp = True
 
-    def _was_stamped_here(self) -> bool:
+    def _read_stamp(self) -> str | None:
         try:
-            began_ns = int(self._path.read_text(encoding="ascii").partition(" ")[2])
-            return self._path.stat().st_ctime_ns - began_ns <= _WRITE_SECONDS * 10**9
-        except FileNotFoundError, ValueError:
-            return False
-
-    def _read_stamp(self) -> datetime | None:
-        try:
-            return datetime.fromisoformat(self._path.read_text(encoding="ascii").partition(" ")[0])
-        except FileNotFoundError, ValueError:
+            return self._path.read_text(encoding="ascii", errors="replace")
+        except FileNotFoundError:
             return None

@@ -19,7 +19,9 @@ _IS_UNFINISHED = "stage = 'kept' AND lost_at IS NULL"
 class Proof(StrEnum):
     """What shows that `kept` is complete."""
 
+    # The connector has run through the loss.
     STAMP = "stamp"
+    # Stored data: up to 0.13, a folder that was restored from its copy counted as complete.
     COPY = "copy"
     BANK_LIST = "bank_list"
 
@@ -30,7 +32,6 @@ class UnprovenLoss(NamedTuple):
     forgotten_id: UUID
     since: datetime | None
     until: datetime
-    is_assumed: bool
     is_declared: bool
     is_listed: bool
 
@@ -50,20 +51,30 @@ def is_unchecked(connection: Connection) -> bool:
 
 class OpenLoss(NamedTuple):
     forgotten_id: UUID
-    since: datetime | None
     until: datetime
 
 
 def find_losses_to_confirm(connection: Connection) -> list[OpenLoss]:
     """Return all unresolved losses if a connector uses this database: a second list may add to the first."""
     query = text("""
-        SELECT forgotten_id, forgotten_from, forgotten_until FROM forgotten
+        SELECT forgotten_id, forgotten_until FROM forgotten
         WHERE state <> 'ended' AND EXISTS (SELECT FROM connector.journal)
     """)
-    return [
-        OpenLoss(forgotten_id=row.forgotten_id, since=row.forgotten_from, until=row.forgotten_until)
-        for row in connection.execute(query)
-    ]
+    return [OpenLoss(row.forgotten_id, row.forgotten_until) for row in connection.execute(query)]
+
+
+def find_list_start(connection: Connection) -> datetime | None:
+    """
+    Return the time from which the bank's list must have every file; None if it must have all.
+
+    That is the start of the first lost day in UTC, because banks list files by day.
+    """
+    query = text("""
+        SELECT date_trunc('day', forgotten_from, 'UTC') FROM forgotten WHERE state <> 'ended'
+        ORDER BY forgotten_from NULLS FIRST LIMIT 1
+    """)
+    start: datetime | None = connection.scalar(query)
+    return start
 
 
 def record_proof(
@@ -114,13 +125,34 @@ def find_archived(connection: Connection, message_ids: Collection[str]) -> set[s
     return {*found}
 
 
-def find_submitted_since(connection: Connection, since: datetime | None) -> list[str]:
-    """Return the files that the journal has as submitted since that time."""
+def find_sent_since(connection: Connection, since: datetime | None) -> list[str]:
+    """Return the files that the bank should have received since that time, by the journal."""
+    # Early releases set only `stage`.
     query = text("""
         SELECT message_id FROM connector.payment_files
-        WHERE handed_over_at >= coalesce(CAST(:since AS timestamptz), '-infinity') ORDER BY message_id
+        WHERE (upload_stage IN ('started', 'uploaded', 'submitted', 'unknown')
+               OR (upload_stage IS NULL AND stage = 'handed_over'))
+          AND coalesce(handed_over_at, upload_changed_at, created_at)
+              >= coalesce(CAST(:since AS timestamptz), '-infinity')
     """)
     return [*connection.scalars(query, {"since": since})]
+
+
+class FileTotal(NamedTuple):
+    message_id: str
+    currency: str
+    total_minor: int
+
+
+def find_file_totals(connection: Connection, message_ids: Sequence[str]) -> list[FileTotal]:
+    """Return the total of each of these files that the journal has, with its rejected payments."""
+    query = text("""
+        SELECT message_id, currency, (SELECT CAST(coalesce(sum(amount_minor), 0) AS bigint)
+                                      FROM connector.transfers WHERE message_id = f.message_id) AS total_minor
+        FROM connector.payment_files AS f WHERE message_id IN (SELECT unnest(CAST(:ids AS text[])))
+        ORDER BY created_at, message_id
+    """)
+    return [FileTotal(*row) for row in connection.execute(query, {"ids": list(message_ids)})]
 
 
 def find_given_up_files(connection: Connection) -> dict[str, datetime]:
@@ -132,16 +164,17 @@ def find_given_up_files(connection: Connection) -> dict[str, datetime]:
     return {row.message_id: row.lost_at for row in connection.execute(query)}
 
 
-def find_filed_payments(connection: Connection, files: Sequence[ListedFile]) -> set[str]:
-    """Return the ids of the listed payments that the journal has in an archived file."""
-    found = connection.scalars(
+def find_files_of_payments(connection: Connection, files: Sequence[ListedFile]) -> dict[str, str]:
+    """Return the archived file of each listed payment that the journal has in one, by end-to-end id."""
+    rows = connection.execute(
         text("""
-            SELECT end_to_end_id FROM connector.transfers JOIN connector.payment_files USING (message_id)
+            SELECT end_to_end_id, message_id
+            FROM connector.transfers JOIN connector.payment_files USING (message_id)
             WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[]))) AND stage <> 'decided'
         """),
         {"ids": [payment.end_to_end_id for file in files for payment in file.payments]},
     )
-    return {*found}
+    return {row.end_to_end_id: row.message_id for row in rows}
 
 
 def find_abandoned_files(connection: Connection) -> list[str]:

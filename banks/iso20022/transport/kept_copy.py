@@ -1,8 +1,8 @@
 """Copies the folder `kept` off this machine with the profile's `copy_command`, one file at a time.
 
 The copy has a payment file and its `started` record before the upload begins, so it lacks no payment that the
-bank may have. It also has one file that `kept` never has, which shows that a folder was restored from it.
-That marker counts the copy's files, so that part of the copy does not pass for all of it.
+bank may have. That is no proof after a restore, since its storage may have been rolled back. But operators
+then need to enter only the files that it lacks.
 """
 
 import hashlib
@@ -13,31 +13,15 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final
 
-from banks.iso20022.transport.kept_files import (
-    KeptFiles,
-    count_payment_records,
-    encode_upload,
-    list_in_batches,
-)
+from banks.iso20022.transport.kept_files import KeptFiles, encode_upload, list_in_batches
 from banks.iso20022.transport.upload_stages import Upload
 from infra.files import read_json_object, write_whole
-
-COPY_MARKER: Final = "restored-from-copy"
 
 _PROGRESS = "copied"
 _TIMEOUT_SECONDS = 60
 _QUOTED_CHARACTERS = 200
 _TEMPORARY = (".lock", ".part", ".blanked")
-
-
-def is_whole_copy(kept: KeptFiles) -> bool:
-    """Return whether the folder was restored from the copy, with as many files as the copy should have."""
-    expected = read_json_object(kept.folder / COPY_MARKER).get("files")
-    return isinstance(expected, int) and expected <= sum(
-        map(count_payment_records, list_in_batches(kept.folder))
-    )
 
 
 def forget_copy(kept: KeptFiles) -> None:
@@ -53,11 +37,6 @@ class KeptCopy:
         self._command = command
         self._destination = hashlib.sha256(json.dumps(command).encode()).hexdigest()
         self._progress = kept.local / _PROGRESS
-        # Whether the destination may have the marker of an earlier copy, which must not count meanwhile.
-        self._is_new = False
-        # The number of payment records in the folder, and in the marker that this process has copied.
-        self._count = 0
-        self._marked: int | None = None
         # The hidden files, which the reader of statements writes, with the version that was copied.
         self._hidden: dict[str, object] = {}
         self._listed: object = None
@@ -67,17 +46,12 @@ class KeptCopy:
         """Queue what has changed since the last complete copy; everything if the command is new."""
         folder = self._kept.folder
         progress = read_json_object(self._progress)
-        marker = read_json_object(folder / COPY_MARKER)
-        if not progress and marker.get("destination") == self._destination and is_whole_copy(self._kept):
-            self._save_progress(folder.stat().st_ctime_ns)
-            return
         since_ns = progress.get("until_ns") if progress.get("destination") == self._destination else 0
-        self._is_new = not since_ns
         for names in list_in_batches(folder):
             self._kept.changed.update(
                 name
                 for name in names
-                if name[0] != "." and name != COPY_MARKER
+                if name[0] != "."
                 if not isinstance(since_ns, int) or (folder / name).stat().st_ctime_ns >= since_ns
             )
 
@@ -88,13 +62,8 @@ class KeptCopy:
         # By the file system's clock.
         began_ns = folder.stat().st_ctime_ns
         self._survey()
-        if self._marked == self._count and not changed:
+        if not changed:
             return True
-        if not may_go_on():
-            return False
-        if self._is_new:
-            self._copy_marker(None)
-            self._is_new = False
         # A record, NAME.upload, comes before its file: a file without one is never uploaded.
         for name in sorted(changed.copy()):
             if not may_go_on():
@@ -106,8 +75,6 @@ class KeptCopy:
             except BaseException:
                 changed.add(name)
                 raise
-        if self._marked != self._count:
-            self._copy_marker(self._count)
         if not changed:
             self._save_progress(began_ns)
         return True
@@ -119,18 +86,11 @@ class KeptCopy:
         self._kept.changed.add(name)
         self._copy_content(name, encode_upload(started))
 
-    def _copy_marker(self, count: int | None) -> None:
-        marker = {"destination": self._destination, "files": count}
-        self._copy_content(COPY_MARKER, json.dumps(marker).encode())
-        self._marked = count
-
     def _survey(self) -> None:
-        """Count the payment records, and queue the hidden files that have changed."""
+        """Queue the hidden files that have changed."""
         folder = self._kept.folder
         if (version := self._kept.version()) != self._listed:
-            self._count = 0
             for names in list_in_batches(folder):
-                self._count += count_payment_records(names)
                 for name in names:
                     if name[0] == "." and not name.endswith(_TEMPORARY):
                         self._hidden.setdefault(name, None)

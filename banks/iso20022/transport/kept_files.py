@@ -8,7 +8,7 @@ import fcntl
 import os
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 from itertools import islice
@@ -202,11 +202,6 @@ def _as_recalled(path: Path) -> KeptFile:
     """Return all that a restored journal takes from a kept file."""
     file = read_payment_file(path)
     return replace(file, payments=[replace(payment, payee_account="") for payment in file.payments])
-
-
-def count_payment_records(names: Iterable[str]) -> int:
-    """Count the payment files and the records of cancellations among these names."""
-    return sum(name[0] != "." and name.endswith((_SUFFIX, _CANCELLED)) for name in names)
 
 
 def list_in_batches(folder: Path) -> Iterator[list[str]]:

@@ -66,7 +66,7 @@ lazy_command(files_app, "left-out", "workers.banking.files.left_out_commands:Fai
 lazy_command(files_app, "resolve", "workers.banking.files.commands:ResolveBankFile")
 lazy_command(files_app, "discard", "workers.banking.files.commands:DiscardBankFile")
 lazy_command(files_app, "review", "workers.banking.files.debit_commands:ReviewPayees")
-lazy_command(files_app, "confirm", "workers.banking.files.commands:ConfirmBankList")
+lazy_command(files_app, "confirm", "workers.banking.files.bank_list_commands:ConfirmBankList")
 lazy_command(files_app, "lost", "workers.banking.files.commands:DeclareFilesLost")
 
 FileArgument = Annotated[

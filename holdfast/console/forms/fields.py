@@ -43,7 +43,7 @@ _LABELS: Final = {
     "why": "Reason",
 }
 # Their types let them be absent, but their commands do not.
-_ALWAYS_ASKED: Final = ("why", "made")
+_ALWAYS_ASKED: Final = ("why", "made", "none_in_transit", "file_count", "totals")
 _HINTS: Final = {
     "all": "Each line of the settlement that is in review.",
     "claim": "The clawback's id.",

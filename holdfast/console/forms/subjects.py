@@ -13,6 +13,7 @@ from holdfast.console.formats import link_to, money, url
 from holdfast.console.forms.fields import Values
 from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, SellerId, ShopId
+from workers.banking.files.bank_list_commands import find_list_period
 from workers.escrow.disputes.operator_store import find_order_refunds
 from workers.payout.identity.destinations.store import list_destinations
 from workers.payout.transfers.decisions import TransferSource
@@ -79,6 +80,7 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
             for account in list_destinations(connection, shop, NO_SELLER)
         ]
     subject.facts += _settlement(connection, values)
+    subject.facts += _list_period(connection, command)
     return subject
 
 
@@ -119,6 +121,11 @@ def _earlier_refunds(connection: Connection, shop: ShopId, order_id: OrderId) ->
     yield "Earlier refunds", ", ".join(listed) or "None"
     if refunds.is_card:
         yield "Paid by card", "The shop makes the refund at the provider. Do not make it there yourself."
+
+
+def _list_period(connection: Connection, command: str) -> Pairs:
+    period = find_list_period(connection) if command == "bank files confirm" else None
+    return [("Period", f"All files received {period}")] if period else []
 
 
 def _items(text: str) -> list[str]:

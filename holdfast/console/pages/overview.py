@@ -50,7 +50,10 @@ class _Wording:
 
 _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.DATA_LOSS: _Wording(
-        "Recover from data loss", "Payouts are stopped. Start with `holdfast recover report`.", is_urgent=True
+        "Recover from data loss",
+        "Payouts are stopped. Start with `holdfast recover report`.",
+        is_urgent=True,
+        forms={None: {}, "in_doubt": {"bank-files-confirm": "Confirm the bank's list"}},
     ),
     TaskKind.FAILED_AUDIT: _Wording(
         "Investigate a failed audit",

@@ -11,19 +11,14 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line, moment
-from accounting.amounts import money
-from accounting.errors import BadUsage, CommandFailed
+from accounting.errors import CommandFailed
 from banks.iso20022.calendar_store import find_days_by_hand, find_paying_calendar
-from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.payments import completeness_store, file_store
-from banks.iso20022.payments.bank_list import ListedFile, read_bank_list
-from banks.iso20022.payments.completeness_store import Proof
 from banks.iso20022.payments.file_store import FilePayment, SentFile
 from banks.iso20022.payments.fitting_debits import mark_debits_checked
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
-from schemas.fields import format_rfc3339
 from workers.banking.files.safeguards import (
     QUIET_DAYS,
     find_obstacle_to_lapse,
@@ -330,91 +325,6 @@ class DiscardBankFile(Command):
             f"{self.file} will be discarded; those of its payments that may leave go into a new file",
             warning=warning,
         )
-
-
-class ConfirmBankList(Command):
-    """
-    End the doubt after a data loss with the bank's list of all payment files received. Needs two operators.
-
-    Have the bank revoke the old machine's access first. The list must have every file since the restore
-    point, including future-dated and held ones, so a statement is not enough: a payment that it omits may be
-    paid twice. The connector adds the files that its folder `kept` lacks.
-    """
-
-    policy = Policy("bank files confirm", Approval.TWO, "confirming the bank's list of payment files")
-    example = "--list received.csv --evidence 'the bank, by letter'"
-    button = "confirm the bank's list"
-
-    received: Annotated[
-        fields.UnchangedFile,
-        Option(
-            "--list",
-            metavar="FILE",
-            help="A CSV file with the columns file, end_to_end_id, amount, currency and account, and one row"
-            " for each payment. A file that Holdfast knows needs only its id.",
-        ),
-    ]
-    evidence: Annotated[
-        fields.Text, Option(help="The bank's confirmation of the list, and of the revoked access.")
-    ]
-
-    @property
-    def reason_given(self) -> str:
-        return self.why or self.evidence
-
-    def check(self) -> None:
-        self._read_list()
-
-    def _read_list(self) -> list[ListedFile]:
-        try:
-            return read_bank_list(self.received.content)
-        except Unreadable as error:
-            raise BadUsage(f"{self.received.name}: {error}") from None
-
-    def execute(self, context: Context) -> Result:
-        connection = context.connection
-        listed = self._read_list()
-        losses = completeness_store.find_losses_to_confirm(connection)
-        if not losses:
-            raise CommandFailed("no data loss is unresolved, or no bank connector uses this database")
-        until = format_rfc3339(max(loss.until for loss in losses))
-        if any(action["details"].get("lost_until") != until for action in context.approved_effect or ()):
-            raise CommandFailed("more data was lost since this was proposed: ask the bank for a new list")
-        known = completeness_store.find_archived(connection, [file.message_id for file in listed])
-        new = [file for file in listed if file.message_id not in known]
-        if bare := [file.message_id for file in new if not file.payments]:
-            raise CommandFailed(f"the connector does not know {bare[0]}: list each of its payments")
-        since = min((loss.since for loss in losses if loss.since), default=None)
-        unlisted = [
-            name for name in completeness_store.find_submitted_since(connection, since) if name not in known
-        ]
-        for loss in losses:
-            completeness_store.record_proof(
-                connection, loss.forgotten_id, loss.until, Proof.BANK_LIST, listed
-            )
-        details = {
-            "known": sorted(known),
-            "entered": {file.message_id: _describe_listed(file) for file in new},
-            "submitted_but_not_listed": unlisted,
-        }
-        context.record(
-            "bank_list_confirmed", "kept", details | {"lost_until": until, "evidence": self.evidence}
-        )
-        return Result(
-            details,
-            [
-                f"files at the bank: {len(listed)}; added to `kept`: {len(new)}; see `recover report`",
-                *(
-                    f"warning: {name} was submitted, but is not on the list: ask the bank"
-                    for name in unlisted
-                ),
-            ],
-        )
-
-
-def _describe_listed(file: ListedFile) -> str:
-    total = money(sum(payment.amount_minor for payment in file.payments), file.currency)
-    return f"{total} (payments: {len(file.payments)})"
 
 
 class DeclareFilesLost(Command):

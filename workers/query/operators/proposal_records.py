@@ -340,6 +340,8 @@ def _payment_files(about: _Proposal) -> Iterator[Record]:
         details = about.effect[0]["details"]
         yield _record(
             "The bank's list",
+            # Stored data: a proposal of 0.13 names no period.
+            ("Files received", details.get("period", "since the data loss began")),
             ("Known files", ", ".join(details["known"]) or "none"),
             *((f"Entered file {name}", total) for name, total in details["entered"].items()),
             *(

@@ -198,7 +198,11 @@ _SETTLEMENT: Final = {
 }
 _CASES: Final[Mapping[TaskKind, str]] = {
     TaskKind.DATA_LOSS: _cases(
-        "forgotten WHERE state <> 'ended'", "found_at", "forgotten_id", detail="state"
+        """forgotten LEFT JOIN unproven_losses USING (forgotten_id) WHERE state <> 'ended'""",
+        "found_at",
+        "forgotten_id",
+        detail="CASE WHEN NOT is_listed THEN 'payments are in doubt: no statement is read' ELSE state END",
+        variant="CASE WHEN NOT is_listed THEN 'in_doubt' END",
     ),
     # Stored data: up to 0.12, an audit could be recorded as failed without its checks.
     TaskKind.FAILED_AUDIT: _cases("audit_failures", "failed_since", "check_name", detail="check_name")

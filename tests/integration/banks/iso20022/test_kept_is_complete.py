@@ -1,19 +1,16 @@
 """
 After a data loss, the archive of payment files (`kept`) is trusted only with proof that it is complete.
 
-The proof is its liveness stamp, its copy, or the bank's list of received files.
+The proof is a connector that has run through the loss, or the bank's list of received files.
 """
 
 import shutil
-from contextlib import suppress
-from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from accounting.actions.fields import RawFile
-from accounting.errors import CommandFailed
+from accounting.errors import BadUsage, CommandFailed
 from banks.iso20022.book import JournalBook
-from banks.iso20022.payments import completeness
 from banks.iso20022.payments.completeness import Completeness
 from banks.iso20022.payments.file_store import give_up_bank_files
 from banks.iso20022.payments.writing import FilesMissing
@@ -21,10 +18,11 @@ from banks.iso20022.transport import kept_copy
 from banks.iso20022.transport.upload_stages import UploadStage
 from banks.wire import RequestRefused
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.commands import execute
+from tests.workflow_support.days import stay_within_one_day
 from tests.workflow_support.iso_connector import die, written
-from workers.banking.files.commands import ConfirmBankList, DiscardBankFile
+from workers.banking.files.bank_list_commands import ConfirmBankList
+from workers.banking.files.commands import DiscardBankFile
 
 A = "a" * 32
 B = "b" * 32
@@ -35,6 +33,7 @@ DECLARED = ("NULL", """'{"is_declared": true}'""")
 
 @pytest.fixture
 def site(connector, harness, tmp_path):
+    stay_within_one_day(60)
     connector.execute("INSERT INTO connector.journal (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
     yield Site(connector, harness, tmp_path)
     connector.execute("DELETE FROM forgotten; DELETE FROM high_water_marks; DELETE FROM connector.journal")
@@ -91,9 +90,18 @@ class Site:
         assert self.connector.query("SELECT since FROM unproven_losses") == []
         self.connector.execute("UPDATE forgotten SET state = 'ended', ended_at = now(), ended_by = 'ada'")
 
-    def confirm(self, *rows):
+    def confirm(self, *rows, files, total="0.00 EUR", **options):
+        """Type the bank's figures; `total` may name several currencies, with commas."""
         content = "\n".join(["file,end_to_end_id,amount,currency,account", *rows]).encode()
-        result = execute(self.harness, ConfirmBankList(received=RawFile.of("l.csv", content), evidence="x"))
+        command = ConfirmBankList(
+            none_in_transit=True,
+            file_count=files,
+            totals=total.split(", "),
+            received=RawFile.of("l.csv", content) if rows else None,
+            evidence="x",
+            **options,
+        )
+        result = execute(self.harness, command)
         # The uploader records the listed files in between.
         self.completeness.check()
         self.connector.write()
@@ -120,30 +128,44 @@ def row(file, end_to_end_id):
         ("survives", DETECTED, True),
         ("survives", ASSUMED, True),
         ("survives", DECLARED, False),
-        ("stops after the loss", DETECTED, True),
-        ("stops after the loss", ASSUMED, False),
-        ("stops after the loss", DECLARED, False),
-        ("is killed before its end", DETECTED, False),
-        ("stops just before its end", DETECTED, True),
-        ("never stamped", DETECTED, False),
+        ("restarts", DETECTED, False),
+        ("restarts", ASSUMED, False),
+        ("restarts", DECLARED, False),
     ],
 )
 def test_archive_counts_as_complete_only_if_connector_ran_through_data_loss(site, process, loss, is_proven):
-    site.completeness.stamp(is_last=process == "stops just before its end")
-    site.lose(loss, until="now() - interval '1 minute'" if process == "stops after the loss" else "now()")
-    if process == "never stamped":
-        shutil.rmtree(site.kept / ".local")
+    site.lose(loss, until="now() - interval '1 minute'")
     assert (site.completeness.check() if process == "survives" else site.start()) == is_proven
     with pytest.raises(RequestRefused, match="never_seen" if is_proven else "in_doubt"):
         site.connector.book.find(A)
 
 
-def test_uploads_after_restart_wait_until_the_last_liveness_stamps_time(site):
-    site.completeness.stamp(is_last=True)
-    stamped = datetime.fromisoformat((site.kept / ".local" / "stamp").read_text().split()[0])
-    assert site.start()
-    wait_until(site.completeness.allows_uploads, what="uploads are allowed")
-    assert datetime.now(UTC) > stamped - timedelta(seconds=0.1)
+def test_payment_that_left_after_a_snapshot_of_the_disk_is_not_paid_again(site):
+    """A snapshot keeps the files' times, and its stamp is newer than the broker's last checkpoint."""
+    site.completeness.stamp()
+    file = written(site.connector, A)
+    for path in site.kept.glob(f"{file}.*"):
+        path.unlink()
+    site.lose(until="now() - interval '1 minute'")
+    if not site.start():
+        site.confirm(row(file, A), files=1, total="10.00 EUR")
+    assert site.repeat_and_pay(A) == [A]
+
+
+def test_payment_that_a_replica_of_the_copy_lacks_is_not_paid_again(site):
+    site.start_copying()
+    written(site.connector, A)
+    replica = shutil.copytree(site.copy, site.folder / "replica")
+    file = written(site.connector, B)
+    site.lose()
+    site.restore(replica)
+    # The copy of 0.13 has this file.
+    (site.kept / "restored-from-copy").write_text('{"files": 1}')
+    if not site.start():
+        with pytest.raises(CommandFailed, match=r"2 files for 20.00 EUR .* knows 1 file for 10.00 EUR"):
+            site.confirm(files=2, total="20.00 EUR")
+        site.confirm(row(file, B), files=2, total="20.00 EUR")
+    assert site.repeat_and_pay(A, B) == [A, B]
 
 
 def test_restored_archive_stays_untrusted_while_the_connector_runs_on_it(site):
@@ -162,7 +184,7 @@ def test_restored_archive_stays_untrusted_while_the_connector_runs_on_it(site):
     assert not site.start()
     site.lose()
     site.connector.execute("DELETE FROM high_water_marks")
-    site.completeness.stamp(is_last=True)
+    site.completeness.stamp()
     assert not site.start()
     site.connector.execute("UPDATE forgotten SET forgotten_until = now()")
     site.completeness.stamp()
@@ -181,7 +203,7 @@ def test_archive_replaced_under_a_running_connector_is_not_trusted(site):
 
 def test_confirmed_bank_list_does_not_cover_a_later_data_loss(site):
     site.lose(DECLARED)
-    site.confirm()
+    site.confirm(files=0)
     site.connector.execute("UPDATE forgotten SET forgotten_until = now()")
     assert not site.completeness.check()
 
@@ -214,7 +236,7 @@ def test_banks_list_of_received_files_prevents_paying_twice_after_an_archive_res
     """)
     site.restore(backup)
     assert not site.start()
-    site.confirm(row(file, A))
+    site.confirm(row(file, A), files=1, total="10.00 EUR")
     assert site.repeat_and_pay(A, B) == [B], f"the bank has {collected}"
     debit = iso.Entry("10.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT", servicer_reference="D")
     connector.receive("day.xml", iso.statement([debit], "10.00", "0.00"))
@@ -230,53 +252,86 @@ def test_payment_file_is_not_sent_if_a_restore_lost_its_replacement(site):
     assert not site.start()
     with pytest.raises(CommandFailed, match="in doubt"):
         execute(site.harness, DiscardBankFile(file=discarded, why="x"))
-    site.confirm(row("HFNR6JLFHCQEWMJW", A))
+    site.confirm(row("HFNR6JLFHCQEWMJW", A), files=1, total="10.00 EUR")
     assert site.repeat_and_pay(A) == []
 
 
-def test_bank_list_must_itemise_unknown_files_and_warns_of_omitted_files(site):
-    sent = written(site.connector, A)
+def test_bank_list_needs_a_data_loss_and_the_payments_of_unknown_files(site):
     with pytest.raises(CommandFailed, match="no data loss"):
-        site.confirm()
-    site.lose(DECLARED, journal=False)
+        site.confirm(files=0)
+    site.lose(DECLARED)
     with pytest.raises(CommandFailed, match="does not know HFNR6JLFHCQEWMJW"):
-        site.confirm("HFNR6JLFHCQEWMJW,,,,")
-    assert site.confirm()["submitted_but_not_listed"] == [sent]
-    assert site.confirm(f"{sent},,,,")["submitted_but_not_listed"] == []
+        site.confirm("HFNR6JLFHCQEWMJW,,,,", files=1, total="10.00 EUR")
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"file_count": 0}, "confirm that with --none-in-transit"),
+        ({"none_in_transit": True}, r"give --count and --total .* since \S+ 00:00 UTC"),
+        ({"totals": ["1000"]}, "with its code"),
+        ({"totals": ["1.00 EUR", "2.00 EUR"]}, "once for each currency"),
+    ],
+)
+def test_bank_list_needs_the_confirmation_and_clear_figures(site, options, message):
+    site.lose(DECLARED)
+    with pytest.raises(BadUsage, match=message):
+        execute(site.harness, ConfirmBankList(evidence="x", **options))
+
+
+@pytest.mark.parametrize(
+    ("files", "total"),
+    [(0, "0.00 EUR"), (2, "10.00 EUR"), (1, "20.00 EUR"), (1, "10.00 USD"), (1, "10.00 EUR, 1.00 USD")],
+)
+def test_figures_that_differ_leave_payments_in_doubt(site, files, total):
+    sent = written(site.connector, A)
+    site.lose(DECLARED, journal=False)
+    with pytest.raises(CommandFailed, match=rf"knows 1 file for 10.00 EUR: {sent} \(10.00 EUR\)"):
+        site.confirm(files=files, total=total)
+    assert not site.completeness.check()
+
+
+def test_file_that_the_bank_lacks_is_named_and_not_sent_again(site):
+    sent = written(site.connector, A)
+    site.lose(DECLARED, journal=False)
+    with pytest.raises(CommandFailed, match="has not sent HFNR6JLFHCQEWMJW"):
+        site.confirm(files=0, not_received=["HFNR6JLFHCQEWMJW"])
+    assert site.confirm(files=0, not_received=[sent])["submitted_but_not_listed"] == [sent]
+    assert site.repeat_and_pay(A) == [A]
+
+
+def test_file_from_before_the_lost_day_counts_only_if_it_is_listed(site):
+    """An operator may take a file on Friday, and upload it on Monday."""
+    sent = written(site.connector, A)
+    site.connector.execute("UPDATE connector.payment_files SET handed_over_at = now() - interval '3 days'")
+    site.lose(DECLARED, journal=False)
+    assert site.confirm(files=0)["known"] == []
+    assert site.confirm(f"{sent},,,,", files=1, total="10.00 EUR")["known"] == [sent]
 
 
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize(
     "place", ["kept", "noted", "started", "prepared", "uploaded", "released", "submitted"]
 )
-@pytest.mark.parametrize("loss", [ASSUMED, DECLARED], ids=["assumed", "declared"])
-def test_archive_copy_has_every_payment_that_may_have_been_sent(site, place, loss):
+def test_count_and_total_are_enough_after_restoring_the_copy(site, place):
     connector = site.connector
     older = "c" * 32
     written(connector, older)
     site.start_copying()
     connector.pay(A)
     assert die(connector, f"payments: {place}")
-    site.lose(loss)
+    site.lose(DECLARED)
     site.restore(site.copy)
-    assert site.start()
+    assert not site.start()
+    at_bank = connector.paid()
+    # Its upload has begun, so Holdfast expects it at the bank.
+    lacking = connector.query("SELECT message_id FROM connector.payment_files WHERE upload_stage = 'started'")
+    site.confirm(
+        files=len(at_bank), total=f"{10 * len(at_bank)}.00 EUR", not_received=[] if A in at_bank else lacking
+    )
     paid = site.repeat_and_pay(older, A, B)
     # Nothing shows whether the first bytes left, so that file waits for operators.
     assert paid == ([B, older] if place == "started" else [A, B, older])
-
-
-def test_backup_of_a_restored_archive_copy_is_not_trusted(site):
-    site.start_copying()
-    written(site.connector, A)
-    site.lose()
-    site.restore(site.copy)
-    assert site.start()
-    site.resume()
-    backup = site.back_up()
-    written(site.connector, B)
-    site.lose()
-    site.restore(backup)
-    assert not site.start()
 
 
 def test_older_archive_never_overwrites_the_archive_copy(site):
@@ -291,7 +346,8 @@ def test_older_archive_never_overwrites_the_archive_copy(site):
     assert not site.start()
     connector.write()
     site.restore(site.copy)
-    assert site.start()
+    assert not site.start()
+    site.confirm(files=1, total="10.00 EUR")
     assert site.repeat_and_pay(A) == [A]
     [file] = connector.kept.names()
     assert connector.kept.find_upload(file).stage is UploadStage.SUBMITTED
@@ -336,30 +392,12 @@ def test_copy_equals_the_archive_and_a_restart_copies_no_old_files(site, monkeyp
     def contents(folder):
         return {path.name: path.read_bytes() for path in folder.iterdir() if path.is_file()}
 
-    copied = contents(site.copy)
-    assert copied.pop(kept_copy.COPY_MARKER)
-    assert copied | {".lock": b""} == contents(site.kept)
+    assert contents(site.copy) | {".lock": b""} == contents(site.kept)
     assert "secret" not in log.read_text()
-    for restored in (False, True):
-        if restored:
-            site.restore(site.copy)
-        log.write_text("")
-        site.start()
-        connector.write()
-        assert first not in log.read_text()
-
-
-def test_archive_backup_is_not_trusted_despite_a_recent_liveness_stamp(site, monkeypatch):
-    """
-    A backup's stamp can be later than the database's last checkpoint although files are missing:
-    the relays may have been down, or the backup may have read the stamp long after listing files.
-    """
-    monkeypatch.setattr(completeness, "_WRITE_SECONDS", 0)
-    backup = site.back_up()
-    written(site.connector, A)
-    site.lose(until="now() - interval '1 minute'")
-    site.restore(backup)
-    assert not site.start()
+    log.write_text("")
+    site.start()
+    connector.write()
+    assert first not in log.read_text()
 
 
 def give_up_missing_files(site):
@@ -369,8 +407,7 @@ def give_up_missing_files(site):
         assert give_up_bank_files(connection)
 
 
-@pytest.mark.parametrize("then", ["survives", "restarts", "restores the copy"])
-def test_archive_with_abandoned_missing_files_is_untrusted_for_earlier_data_loss(site, then):
+def test_archive_with_abandoned_missing_files_is_untrusted_for_earlier_data_loss(site):
     backup = site.back_up()
     file = written(site.connector, A)
     site.restore(backup)
@@ -378,77 +415,22 @@ def test_archive_with_abandoned_missing_files_is_untrusted_for_earlier_data_loss
     assert site.start_copying()
     site.connector.write()
     site.lose(until="now() - interval '1 minute'")
-    if then == "restores the copy":
-        site.restore(site.copy)
-    assert not (site.completeness.check() if then == "survives" else site.start())
-    site.confirm(row(file, A))
+    assert not site.completeness.check()
+    site.confirm(row(file, A), files=1, total="10.00 EUR")
     assert site.repeat_and_pay(A) == [A]
 
 
-def test_archive_copy_that_lacks_a_journalled_file_is_not_trusted(site):
-    site.start_copying()
-    site.connector.write()
-    site.start(copy_command=None)
-    written(site.connector, A)
-    site.start_copying()
-    site.lose(journal=False)
-    site.restore(site.copy)
-    give_up_missing_files(site)
-    assert not site.start()
-
-
-def test_rolled_back_archive_copy_is_untrusted_once_its_marker_is_deleted(site):
-    site.start_copying()
-    written(site.connector, A)
-    snapshot = shutil.copytree(site.copy, site.folder / "snapshot")
-    file = written(site.connector, B)
-    shutil.rmtree(site.copy)
-    snapshot.rename(site.copy)
-    (site.copy / "restored-from-copy").unlink()
-    site.lose()
-    for _ in range(2):
-        site.restore(site.copy)
-        assert not site.start()
-        site.connector.write()
-    site.confirm(row(file, B))
-    assert site.repeat_and_pay(A, B) == [A, B]
-
-
-def test_partly_restored_archive_copy_is_not_trusted(site):
-    site.start_copying()
-    written(site.connector, A)
-    file = written(site.connector, B)
-    site.lose()
-    site.restore(site.copy)
-    (site.kept / f"{file}.xml").unlink()
-    assert not site.start()
-    site.restore(site.copy)
-    assert site.start()
-    assert site.repeat_and_pay(A, B) == [A, B]
-
-
-@pytest.mark.parametrize("old_copy", ["deleted", "left"])
-def test_re_enabled_copy_command_must_copy_the_whole_archive_again(site, old_copy):
+def test_re_enabled_copy_command_copies_the_whole_archive_again(site):
     connector = site.connector
-    broken = site.folder / "broken"
-    script = f'if [ -e "{broken}" ] && grep -q CstmrCdtTrfInitn "$1"; then exit 3; fi'
-    site.start_copying(script)
-    written(connector, A)
+    site.start_copying()
+    first = written(connector, A)
     connector.write()
     site.start(copy_command=None)
-    written(connector, B)
-    if old_copy == "deleted":
-        shutil.rmtree(site.copy)
-    else:
-        broken.touch()
-    site.start_copying(script)
-    with suppress(OSError):
-        connector.write()
-    site.lose()
-    site.restore(site.copy)
-    assert site.start() == (old_copy == "deleted")
-    if old_copy == "deleted":
-        assert site.repeat_and_pay(A, B) == [A, B]
+    second = written(connector, B)
+    shutil.rmtree(site.copy)
+    site.start_copying()
+    connector.write()
+    assert {path.stem for path in site.copy.glob("*.xml")} == {first, second}
 
 
 @pytest.mark.parametrize("repeated_first", [False, True])
@@ -459,10 +441,10 @@ def test_omitted_payment_added_by_second_bank_list_is_not_paid_twice(site, repea
     site.lose()
     site.restore(backup)
     assert not site.start()
-    site.confirm(row(file, A))
+    site.confirm(row(file, A), files=1, total="10.00 EUR")
     for end_to_end_id in (A, B) if repeated_first else (A,):
         connector.pay(end_to_end_id)
-    site.confirm(row(file, A), row(file, B))
+    site.confirm(row(file, A), row(file, B), files=1, total="20.00 EUR")
     assert site.repeat_and_pay(A, B) == [A, B]
     debit = iso.Entry("20.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT", servicer_reference="D")
     connector.receive("day.xml", iso.statement([debit], "20.00", "0.00"))
@@ -476,7 +458,9 @@ def test_payment_listed_under_the_wrong_file_is_not_sent_again(site):
     site.lose()
     site.restore(backup)
     assert not site.start()
-    site.confirm(row(first, A), row(first, B))
+    site.confirm(row(first, A), row(first, B), files=1, total="20.00 EUR")
+    # The file in which the connector has stored the second payment is none of the bank's.
+    site.confirm(files=1, total="20.00 EUR")
     assert site.repeat_and_pay(A, B) == [A, B]
     assert site.connector.kept.path(first).read_bytes() == (backup / f"{first}.xml").read_bytes()
 
@@ -484,7 +468,7 @@ def test_payment_listed_under_the_wrong_file_is_not_sent_again(site):
 @pytest.mark.parametrize("payment", ["10.00,USD,12345678", "1000,JPY,A-1"])
 def test_bank_list_may_have_any_currency_and_account_format(site, payment):
     site.lose(DECLARED)
-    site.confirm(f"HFNR6JLFHCQEWMJW,{A},{payment}")
+    site.confirm(f"HFNR6JLFHCQEWMJW,{A},{payment}", files=1, total=" ".join(payment.split(",")[:2]))
     assert site.start()
     assert site.connector.state(A) == ("pending", None)
 
@@ -518,7 +502,7 @@ def test_replaced_file_is_not_sent_after_a_second_restore(site):
     """)
     site.lose(journal=False)
     assert not site.start()
-    site.confirm(row("HFNR6JLFHCQEWMJW", A))
+    site.confirm(row("HFNR6JLFHCQEWMJW", A), files=1, total="10.00 EUR")
 
     connector.execute("DELETE FROM forgotten")
     site.lose()

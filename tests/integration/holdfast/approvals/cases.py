@@ -241,7 +241,8 @@ def payments_in_doubt(world):
         " VALUES (gen_random_uuid(), now(), '{}') ON CONFLICT DO NOTHING"
     )
     listed = f"file,end_to_end_id,amount,currency,account\nHFNR6JLFHCQEWMJW,{'a' * 32},1.00,EUR,12345678\n"
-    return Case(("bank", "files", "confirm", "--list", "-", "--evidence", "a letter"), stdin=listed)
+    figures = ("--none-in-transit", "--count", "1", "--total", "1.00 EUR")
+    return Case(("bank", "files", "confirm", *figures, "--list", "-", "--evidence", "a letter"), stdin=listed)
 
 
 @case("bank files discard")

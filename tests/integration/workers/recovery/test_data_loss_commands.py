@@ -338,7 +338,7 @@ def test_loss_detected_after_the_comparison_stays_open(harness, lose_data, listi
 
 def test_comparison_made_while_payments_were_in_doubt_does_not_count(cli, lose_data, monkeypatch):
     lose_data()
-    doubt = payments_in_doubt(None, is_listed=True)
+    doubt = payments_in_doubt("so far", is_listed=True)
     monkeypatch.setattr(commands, "find_decisions", lambda _engine, _listing: (0, [doubt]))
     assert "run the command again" in cli("recover", "resume", *WHY, *TWO).err
 

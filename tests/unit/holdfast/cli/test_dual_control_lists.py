@@ -25,7 +25,6 @@ _WITHOUT_A_FORM = {
     "shop carry-over",
     "recover adopt payout",
     "recover adopt refund",
-    "bank files confirm",
     "seller payout approve",
     "seller payout propose",
     "shop payout approve",

@@ -39,7 +39,7 @@ require_backup() { :; }
 require_python_for_backup() { :; }
 owns_storage() { cmp -s $FOLDER/owner $storage/owner; }
 list_bank_folders() { echo $FOLDER/kept; }
-installed_venv() { :; }
+installed_venv() { echo $FOLDER/venv; }
 list_operators() { printf 'ada\\nben\\n'; }
 sql() { echo acme; }
 sleep() { echo "slept $1"; eval "$MEANWHILE"; }
@@ -123,7 +123,7 @@ def restore(tmp_path):
     ],
 )
 def test_storage_that_is_still_changing_is_not_taken_over(restore, change):
-    done = restore.call(_UP_TO_THE_TAKE_OVER, typed="yes\nyes\n", meanwhile=change)
+    done = restore.call(_UP_TO_THE_TAKE_OVER, typed="yes\n", meanwhile=change)
     assert done.returncode == 1
     assert "holdfast-machine rehearse" in done.stdout
     assert TOOK_OVER not in done.stdout
@@ -131,7 +131,7 @@ def test_storage_that_is_still_changing_is_not_taken_over(restore, change):
 
 
 def test_typed_confirmation_forces_takeover_of_backup_storage_that_is_still_changing(restore):
-    done = restore.call(_UP_TO_THE_TAKE_OVER, typed="shut it out\nno\n", meanwhile=ARCHIVE_A_LOG)
+    done = restore.call(_UP_TO_THE_TAKE_OVER, typed="shut it out\n", meanwhile=ARCHIVE_A_LOG)
     assert TOOK_OVER in done.stdout
 
 
@@ -142,7 +142,7 @@ def test_typed_confirmation_forces_takeover_of_backup_storage_that_is_still_chan
 )
 def test_idle_storage_is_taken_over_despite_future_timestamps(restore, change):
     os.utime(restore.storage / MARKER, (2**32, 2**32))
-    done = restore.call(_UP_TO_THE_TAKE_OVER, typed="no\n", meanwhile=change)
+    done = restore.call(_UP_TO_THE_TAKE_OVER, meanwhile=change)
     assert TOOK_OVER in done.stdout
 
 
@@ -157,7 +157,7 @@ def test_restore_watches_storage_for_writes_for_150_percent_of_the_archive_timeo
 def test_resumed_restore_skips_waiting_for_writes_on_storage_it_already_owns(restore, progress):
     write(restore.folder / "owner", "ours")
     write(restore.storage / "owner", "ours")
-    done = restore.call(f"{progress}; {_UP_TO_THE_TAKE_OVER}", typed="no\n", meanwhile=ARCHIVE_A_LOG)
+    done = restore.call(f"{progress}; {_UP_TO_THE_TAKE_OVER}", meanwhile=ARCHIVE_A_LOG)
     assert "slept" not in done.stdout
     assert TOOK_OVER in done.stdout
 
@@ -177,28 +177,23 @@ def test_missing_python_stops_the_restore_before_the_take_over(restore):
     assert TOOK_OVER not in done.stdout
 
 
-def test_finished_restore_prints_how_to_declare_data_loss_later(restore):
-    progress = "remember restored_to 2026-11-23T14:05:00Z; mark_done finished"
-    printed = restore.call(f"{progress}; main").stdout
-    assert "holdfast recover declare --since 2026-11-23T14:05:00Z" in printed
-    assert "holdfast bank files confirm" in printed
+@pytest.mark.parametrize(
+    ("source", "options"),
+    [("none_in_transit: bool", "--none-in-transit --count COUNT"), ("", "--list received.csv")],
+    ids=["this release", "0.13"],
+)
+def test_restore_prints_the_restored_releases_command_for_the_banks_list(restore, source, options):
+    write(restore.folder / "venv/lib/python3/site-packages/workers/commands.py", source)
+    printed = restore.call("remember restored_to 2026-11-23T14:05:00Z; mark_done finished; main").stdout
+    assert "since 2026-11-23 00:00 UTC" in printed
+    assert f"holdfast bank files confirm {options}" in printed
 
 
-@pytest.mark.parametrize("has_finding", [True, False])
-def test_restore_warns_if_the_restored_version_cannot_report_debits_of_unknown_payments(restore, has_finding):
-    source = "debit_without_payment" if has_finding else "payments_in_doubt"
-    write(restore.folder / "venv/lib/python3/site-packages/decisions.py", source)
-    printed = restore.call("venv=$FOLDER/venv; mark_done finished; main").stdout
-    assert ("does not report a debit" not in printed) == has_finding
-
-
-@pytest.mark.parametrize("is_deleted", [True, False])
-def test_resumed_restore_keeps_the_copy_marker_only_if_the_storage_has_it(restore, is_deleted):
-    if is_deleted:
-        (restore.storage / MARKER).unlink()
+def test_restore_deletes_the_copys_marker_on_the_storage_and_in_kept(restore):
     done = restore.call("step() { :; }; restore_files")
     assert done.returncode == 0
-    assert (restore.folder / MARKER).exists() != is_deleted
+    assert not (restore.storage / MARKER).exists()
+    assert not (restore.folder / MARKER).exists()
 
 
 def test_intact_newest_backup_is_restored_without_a_prompt(restore):

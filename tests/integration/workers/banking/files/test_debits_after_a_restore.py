@@ -1,7 +1,7 @@
 """
 After a restore, a debit that no sent payment explains stops payouts.
 
-This applies while a copy is the only proof that the connector's `kept` folder is complete.
+After the bank's list, that is a debit with an id of our form. If 0.13 has accepted a copy, it is any.
 """
 
 from datetime import timedelta
@@ -88,9 +88,8 @@ def is_stopped(market):
     return market.harness.value("SELECT EXISTS (SELECT FROM stopped_payouts)")
 
 
-def confirm_empty_list(market, folder):
-    (folder / "received.csv").write_text("file,end_to_end_id,amount,currency,account\n")
-    market.succeed("bank", "files", "confirm", "--list", str(folder / "received.csv"), *EVIDENCE)
+def confirm_that_the_bank_has_no_file(market):
+    market.succeed("bank", "files", "confirm", "--none-in-transit", "--count", "0", *EVIDENCE)
 
 
 @pytest.mark.parametrize("details", [{"end_to_end_id": LOST_ID}, {"batch": "HFNR6JLFHCQEWMJW"}])
@@ -179,10 +178,25 @@ def test_replayed_debit_of_an_apparently_unsent_file_is_reported(market):
     assert len(find_debits(market)) == 1
 
 
-def test_confirming_the_banks_list_clears_even_an_unknown_debit_it_omits(market, tmp_path):
+def test_debit_with_our_id_stops_payouts_after_a_wrong_list(market, payout_engine):
+    market.harness.seller_withdraws(market.shop.platform.withdraws("s-a", 20_000, currency="EUR"))
+    [payment] = market.connector.query("SELECT end_to_end_id FROM connector.transfers")
+    record_loss(market)
+    confirm_that_the_bank_has_no_file(market)
+    # As the connector does once it has stored the list.
+    market.connector.execute("UPDATE connector.loss_checks SET listed = NULL")
+    market.end_day(debit(20_000, end_to_end_id=payment), debit(500, end_to_end_id="CHARGE-1"))
+
+    [finding] = find_debits(market)
+    assert payment in finding["detail"]
+    resolve_recovered_losses(payout_engine, None)
+    assert market.harness.value("SELECT state FROM forgotten") == "replayed"
+
+
+def test_bank_list_ends_the_finding_for_a_debit_without_our_id(market):
     record_loss(market, Proof.COPY)
-    market.end_day(debit(20_000, end_to_end_id=LOST_ID))
-    confirm_empty_list(market, tmp_path)
+    market.end_day(debit(20_000))
+    confirm_that_the_bank_has_no_file(market)
     assert find_debits(market) == []
 
 
@@ -197,7 +211,7 @@ def test_booking_a_refund_paid_by_hand_lets_payouts_resume(market, payout_engine
 
 @pytest.mark.parametrize("quoted_id", [LOST_ID, LOST_ID.upper()])
 def test_unknown_debit_with_our_payment_id_stays_reported_after_a_write_off(market, quoted_id):
-    record_loss(market, Proof.COPY)
+    record_loss(market, Proof.BANK_LIST)
     market.end_day(debit(20_000, end_to_end_id=quoted_id))
     [finding] = find_debits(market)
     market.succeed("book", "write-off", "haus", finding["subject"])
