@@ -1157,6 +1157,7 @@ CREATE TABLE connector.received_files (
     entries bigint DEFAULT 0 NOT NULL,
     received_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     has_unmatched_rejection boolean DEFAULT false NOT NULL,
+    reads_anyway boolean DEFAULT false NOT NULL,
     CONSTRAINT received_files_state_check CHECK ((state = ANY (ARRAY['read'::text, 'refused'::text, 'retry'::text, 'dismissed'::text])))
 );
 
@@ -1216,7 +1217,8 @@ CREATE TABLE connector.statements (
     is_first_page boolean DEFAULT true,
     is_last_page boolean DEFAULT true,
     awaits_pages boolean DEFAULT false NOT NULL,
-    starts_at timestamp without time zone
+    starts_at timestamp without time zone,
+    ends_at timestamp without time zone
 );
 
 CREATE TABLE connector.transfers (
@@ -4235,6 +4237,8 @@ CREATE INDEX lines_payer_key_idx ON connector.lines USING btree (substr(payer, 1
 CREATE INDEX lines_statement_idx ON connector.lines USING btree (account, statement_id);
 
 CREATE INDEX lines_transaction_id_idx ON connector.lines USING btree (transaction_id) WHERE (transaction_id IS NOT NULL);
+
+CREATE INDEX lines_unreferenced_idx ON connector.lines USING btree (amount_minor) WHERE (is_credit AND ((data ->> 'bank_reference'::text) !~ '^[^ ]*[0-9][^ ]*$'::text));
 
 CREATE INDEX lines_untold_idx ON connector.lines USING btree (seq) WHERE (told_at IS NULL);
 

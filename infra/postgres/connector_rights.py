@@ -4,7 +4,7 @@ from typing import Final
 
 # The connector has full access to its own schema; operators read it, and decide about files.
 DECIDED_ABOUT_FILES: Final = (
-    "GRANT UPDATE (state) ON connector.received_files TO {role}",
+    "GRANT UPDATE (state, reads_anyway) ON connector.received_files TO {role}",
     "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {role}",
     "GRANT UPDATE (checked_through_seq, renews_day) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, is_cancelled, changed_at) ON connector.transfers TO {role}",

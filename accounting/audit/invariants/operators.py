@@ -28,6 +28,7 @@ ALWAYS: Final = {
     "bank files discard": "bank_file_discarded",
     "bank files left-out": "bank_payments_cancelled",
     "bank files lost": "bank_files_lost",
+    "bank files read-anyway": "bank_file_read_anyway",
     "bank files resolve": "bank_file_resolved",
     "book charge": "line_booked",
     "book difference": "difference_booked",

@@ -6,7 +6,7 @@ case. Guessing between two candidates could fund somebody else's order.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.typed_references import (
@@ -31,6 +31,8 @@ ALSO_QUOTED = " | also quoted: "
 # Tags that German banks put before parts of the text; the payer's own text follows SVWZ.
 _MARKED = re.compile(r"(?:^|\s)(?:SVWZ|EREF|KREF|MREF|CRED|DEBT|ABWA|ABWE|IBAN|BIC|COAM|OAMT)(?:\+|: ?)")
 _PAYER_TEXT = re.compile(r"(?:^|\s)SVWZ(?:\+|: ?)")
+# What may be a reference of a form that the profile does not list: one word with a digit.
+_WORD = re.compile(r"(?=.*[0-9])\S{1,35}")
 _NOT_GIVEN = frozenset({"NOTPROVIDED", "NOT PROVIDED", "NONREF", "NONE"})
 
 
@@ -59,6 +61,16 @@ def payer_text(text: str) -> str:
     rest = text[found.end() :]
     following = _MARKED.search(rest)
     return (rest[: following.start()] if following else rest).strip()
+
+
+def with_also_quoted(text: str, quoted: Iterable[str]) -> str:
+    """Append to a published text what it lacks of an entry's other fields, if there is room."""
+    lacking = sorted(
+        wording for wording in quoted if without_separators(wording) not in without_separators(text)
+    )
+    if not lacking or len(text + ALSO_QUOTED) >= MAX_TEXT:
+        return text
+    return text + ALSO_QUOTED + ", ".join(lacking)
 
 
 def _typed_text(entry: Entry, detail: Detail) -> str:
@@ -103,7 +115,7 @@ class ReferenceFinder:
         self._within = re.compile(rf"(?:{joined})(?![0-9])") if patterns else None
 
     def find(self, entry: Entry, detail: Detail) -> str:
-        """Return the reference; empty if there is none or it is ambiguous."""
+        """Return the reference, or else the field that may be one; empty if there is none or several."""
         text = text_of(detail.text)
         information = text_of(entry.information.splitlines())
         written = payer_text(text or information)
@@ -158,12 +170,20 @@ class ReferenceFinder:
         """Add to the text of an ambiguous credit the references that it lacks, for the standing rules."""
         others = [*detail.other_remittance, detail.information, text_of(entry.information.splitlines())]
         quoted = {reference.strip() for reference in detail.structured} | self._matches(others)
-        lacking = sorted(
-            reference for reference in quoted if without_separators(reference) not in without_separators(text)
-        )
-        if not lacking or len(text + ALSO_QUOTED) >= MAX_TEXT:
-            return text
-        return text + ALSO_QUOTED + ", ".join(lacking)
+        return with_also_quoted(text, quoted)
+
+    def is_free_text(self, found: str, detail: Detail) -> bool:
+        """
+        Whether a result of `find` is only a payer's words, which may name a person.
+
+        `INV-17` may be a reference although no pattern lists it. `Erika Mustermann, Heidestr. 17` is none.
+        """
+        if not found or _WORD.fullmatch(found) or found in map(str.strip, detail.structured):
+            return False
+        bare = without_separators(found)
+        if is_creditor_reference(bare) or any(pattern.bare.fullmatch(bare) for pattern in self._loose):
+            return False
+        return self._matches([found]) != {comparable(found)}
 
     @property
     def has_patterns(self) -> bool:

@@ -245,11 +245,29 @@ def find_missing_files(connection: Connection) -> list[str]:
     return list(connection.scalars(text(query)))
 
 
-def retry_bank_file(connection: Connection, file: str) -> bool:
+class Refusal(NamedTuple):
+    """Which content the connector has refused, and why."""
+
+    sha256: str
+    reason: str
+
+
+def lock_refusal(connection: Connection, file: str) -> Refusal | None:
+    """Lock an incoming file's row, unless the file has been read."""
+    query = """SELECT sha256, coalesce(sentence, '') FROM connector.received_files
+               WHERE file = :file AND state <> 'read' FOR UPDATE"""
+    row = connection.execute(text(query), {"file": file}).first()
+    return None if row is None else Refusal(*row)
+
+
+def retry_bank_file(connection: Connection, file: str, *, reads_anyway: bool = False) -> bool:
     """Queue a refused file to be read again; return whether there is such a file."""
     asked = connection.execute(
-        text("UPDATE connector.received_files SET state = 'retry' WHERE file = :file AND state <> 'read'"),
-        {"file": file},
+        text("""
+            UPDATE connector.received_files SET state = 'retry', reads_anyway = :reads_anyway
+            WHERE file = :file AND state <> 'read'
+        """),
+        {"file": file, "reads_anyway": reads_anyway},
     )
     return asked.rowcount > 0
 

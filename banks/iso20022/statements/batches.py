@@ -1,5 +1,6 @@
 """Pure rules that split a batch entry into its transactions, from its own details or from a camt.054."""
 
+import hashlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -186,6 +187,12 @@ def entries_of(batch: OpenBatch, chosen: Sequence[Breakdown]) -> list[Entry]:
     return [replace(entries[0], details=details)] if entries else []
 
 
+def disguised(shown: Shown) -> Shown:
+    """Return a transaction with a hash of its payer's words, because retention erases no open batch."""
+    amount_minor, words, end_to_end_id = shown
+    return amount_minor, hashlib.sha256(words.encode("utf-8", "surrogatepass")).hexdigest(), end_to_end_id
+
+
 def not_shown(batch: OpenBatch, parts: Sequence[Shown]) -> list[int] | None:
     """Return the indexes of the `parts` that the statement had not already itemised for this batch.
 
@@ -194,8 +201,9 @@ def not_shown(batch: OpenBatch, parts: Sequence[Shown]) -> list[int] | None:
     unmatched = Counter(batch.shown)
     positions = []
     for position, part in enumerate(parts):
-        if unmatched[part]:
-            unmatched[part] -= 1
+        stored = part if unmatched[part] else disguised(part)
+        if unmatched[stored]:
+            unmatched[stored] -= 1
         else:
             positions.append(position)
     return None if unmatched.total() else positions

@@ -24,13 +24,16 @@ from banks.iso20022.formats.references import ReferenceFinder
 from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.added_names import is_added
 from banks.iso20022.statements.continuity import ReadStatement, adjoining, complete_statements
 from banks.iso20022.statements.contradictions import Export, lacks_booked_entries
 from banks.iso20022.statements.day_comparison import ComparedDays, DayComparison
 from banks.iso20022.statements.decisions import Rules
 from banks.iso20022.statements.duplicates import (
+    BookedAmount,
     BookedEntries,
     BookedEntry,
+    EntryContent,
     has_bank_id,
     identity_of,
     references_of,
@@ -49,7 +52,9 @@ from banks.iso20022.statements.observing import BookedStatement, Observer
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.periods import GapPart, Part, Period, divide, part_of_new_entry, part_of_repeat
 from banks.iso20022.statements.reading_store import payer_context
-from banks.iso20022.statements.releases import EarlierFiles
+from banks.iso20022.statements.releases import EarlierFiles, read_order
+from banks.iso20022.statements.repeat_check import MayRepeat, RepeatCheck
+from banks.iso20022.statements.repeats import Doubt
 from banks.iso20022.statements.statement_files import ReadAhead, StatementFile
 from banks.iso20022.statements.surveys import (
     Survey,
@@ -113,12 +118,12 @@ class StatementBook:
         file: str,
         *,
         rules: Rules,
-        is_added: bool,
+        sha256: str,
         observer: Observer | None = None,
     ) -> FileOutcome:
         """Book a camt or MT940 file; return a summary for `bank files`.
 
-        A file that `is_added` has passed through an operator's hands, and must agree with what is booked.
+        A file that operators have added has passed through their hands, and must agree with what is booked.
         """
         surveys = _as_first_read(statements.surveys, rules)
         if not rules.as_release_0_11:
@@ -146,15 +151,32 @@ class StatementBook:
             warned = len(summary.warnings)
             reading.read(iter(batches.__next__, []))
             if tally is not None and reading.compared.booked:
-                overlaps.overrule(tally, reading.compared.booked, reading.compared.new)
-            if is_added:
+                overlaps.overrule(tally, reading.compared.days, reading.compared.new)
+            if is_added(file, sha256):
                 reading.refuse_contradiction()
+            if not rules.as_release_0_13:
+                self._refuse_repeats(reading, sha256)
             summary.lines += reading.writer.lines
             if observer is not None:
                 observer.note_statement(reading.describe(summary.warnings[warned:]))
         self._finish(connection, overlaps, summary, rules, observer)
         entries = sum(surveyed.entries for surveyed in surveys)
         return FileOutcome(statements=len(surveys), entries=entries, sentence=summary.describe(entries))
+
+    def _refuse_repeats(self, reading: _Reading, sha256: str) -> None:
+        """Refuse a statement that may repeat booked entries, unless that is decided already."""
+        try:
+            reading.check_repeats()
+        except MayRepeat as refusal:
+            # After a restore it must give its lines again, although operators' approval may be lost.
+            if reading.file in read_order(self._profile.folders):
+                return
+            if refusal.doubt is Doubt.ALL:
+                raise
+            # The proposal of an added file has warned its approver of these entries.
+            is_approved = is_added(reading.file, sha256) and reading.surveyed.has_no_balance
+            if not (is_approved or reading_store.is_to_be_read_anyway(reading.connection, sha256)):
+                raise
 
     def _finish(
         self,
@@ -288,9 +310,11 @@ class _Reading:
     # Entries booked before: their number by statement, and their ids until `booked` is loaded.
     known: Counter[str] = field(default_factory=Counter)
     known_names: list[str] = field(default_factory=list)
-    # The signed amounts of the repeats, and the days of the new entries.
+    # The signed amounts of the repeats, and the new entries.
     repeats_minor: list[int] = field(default_factory=list)
-    new_days: set[date] = field(default_factory=set)
+    new: list[BookedAmount] = field(default_factory=list)
+    # The ids of the booked entries that it repeats, or that amounts or the count have decided about.
+    accounted_for: set[str] = field(default_factory=set)
     # Occurrences per entry identity: two identical entries are two bookings.
     seen: Counter[bytes] = field(default_factory=Counter)
     scopes: dict[date, str] = field(default_factory=dict)
@@ -329,6 +353,7 @@ class _Reading:
                 keys = {key for key, _ in self.tally.extract.entries}
                 self.known_names += [line for key in keys for line in self.tally.lines.get(key, ())]
             self.known_names += self.compared_names
+            self.accounted_for.update(self.known_names)
             for batch in batches:
                 self._book(batch)
             self.summary.is_booked = True
@@ -337,7 +362,7 @@ class _Reading:
             self._close()
 
     def describe(self, warnings: Sequence[str]) -> BookedStatement:
-        return BookedStatement(self.surveyed, self.overlapping, self.compared.booked.keys(), warnings)
+        return BookedStatement(self.surveyed, self.overlapping, self.compared.days, warnings)
 
     @property
     def _by_notifications(self) -> bool:
@@ -441,7 +466,8 @@ class _Reading:
             return [Part(period, is_covered=True, statement_id=self.stored_id)]
         stored = {row["statement_id"]: Period(row["earliest_day"], row["last_day"]) for row in self.nearby}
         overlapping = [days for statement_id, days in stored.items() if statement_id not in self.separate]
-        parts = divide(Period(self.surveyed.earliest_day, statement.last_day), overlapping, stored.values())
+        first_day = self.comparison.first_day if self.comparison else self.surveyed.earliest_day
+        parts = divide(Period(first_day, statement.last_day), overlapping, stored.values())
         *earlier, last = parts
         last.statement_id = self.stored_id
         if not earlier:
@@ -557,20 +583,24 @@ class _Reading:
                 tally.record(index, name)
             if earlier is None:
                 part = self._part_of_new_entry(entry)
-                self.new_days.add(entry.booked_on)
                 part.new += 1
                 part.net_minor += entry.signed_minor
-                day = entry.booked_on if self._by_notifications else None
-                new.append((entry, name, part.statement_id if day is None else self._statement_id(day)))
+                statement_id = (
+                    self._statement_id(entry.booked_on) if self._by_notifications else part.statement_id
+                )
+                new.append((entry, name, statement_id))
+                self.new.append(BookedAmount(name, statement_id, entry.booked_on, entry.signed_minor))
             else:
                 self.known[earlier] += 1
+                self.accounted_for.add(name)
                 self._note_repeat(entry)
         with_breakdowns = self.surveyed.book_by is EntryFormat.STATEMENT and not self.rules.as_release_0_2
         self.writer.book(new, with_breakdowns=with_breakdowns)
 
     def _part_of_new_entry(self, entry: Entry) -> Part:
         part = part_of_new_entry(self.parts, entry.booked_on)
-        for gap in self.gaps.get(entry.booked_on, ()):
+        day = self.comparison.day_of(entry.booked_on) if self.comparison else entry.booked_on
+        for gap in self.gaps.get(day, ()):
             if gap.wanted[entry.signed_minor]:
                 gap.wanted[entry.signed_minor] -= 1
                 part.known_minor += entry.signed_minor
@@ -655,7 +685,7 @@ class _Reading:
             self.booked.remove(self.known_names.pop())
         return self.booked
 
-    def _payer_of(self, booked: BookedEntry) -> str:
+    def _payer_of(self, booked: BookedEntry | EntryContent) -> str:
         if booked.payer is None:
             return ""
         try:
@@ -718,7 +748,7 @@ class _Reading:
                 self._store(part, opening, closing)
             opening = closing
         # After a gap it is stored even without new entries, so that the gap raises an alert.
-        decided = {day.isoformat() for day in self.compared.booked}
+        decided = {day.isoformat() for day in self.compared.days}
         is_after_gap = self.tally is not None and not self.tally.days_after_gap <= decided
         closing_minor = statement.closing_minor
         if last.new or self._adds_days(last, closing_minor) or is_after_gap or self._is_further_statement():
@@ -774,6 +804,7 @@ class _Reading:
             "is_last_page": statement.is_last_page,
             "awaits_pages": statement.is_paged,
             "starts_at": None if self.rules.as_release_0_12 else statement.starts_at,
+            "ends_at": statement.ends_at,
         }
         store.insert_rows(self.connection, "statements", [row], returning="statement_id")
         if statement.is_paged:
@@ -781,9 +812,22 @@ class _Reading:
                 f"page {statement.page} of statement {statement.statement_id}, closed once it is complete"
             )
 
+    def check_repeats(self) -> None:
+        """After `read`, raise `MayRepeat` if a new entry cannot be told from a booked one."""
+        check = RepeatCheck(
+            connection=self.connection,
+            surveyed=self.surveyed,
+            file=self.file,
+            nearby=self.nearby,
+            notified_ids={self._statement_id(day) for day in self.surveyed.days},
+            payer_of=self._payer_of,
+        )
+        check.run(self.new, self.accounted_for)
+
     def refuse_contradiction(self) -> None:
         """After `read`, refuse a statement that has new entries in place of some that are booked."""
-        if self.new_days <= self.compared.booked.keys() or self._by_notifications:
+        new_days = {entry.booked_on for entry in self.new}
+        if new_days <= self.compared.days or self._by_notifications:
             return
         statement = replace(self._as_read(), first_day=self.surveyed.earliest_day)
         is_page = self.surveyed.statement.is_paged
@@ -807,7 +851,7 @@ class _Reading:
             days=[first_day + timedelta(days=offset) for offset in range((last_day - first_day).days + 1)],
             references=None,
         )
-        export = Export(statement, is_page, self.new_days, self.repeats_minor)
+        export = Export(statement, is_page, new_days, self.repeats_minor)
         if lacks_booked_entries(export, stored, booked):
             raise Unreadable(
                 f"statement {self.surveyed.statement.statement_id} lacks entries that are booked from"

@@ -41,6 +41,8 @@ class ComparedDays:
     # By day: all booked entries, and where the new ones belong, if the balances show that.
     booked: dict[date, list[BookedAmount]] = field(default_factory=dict)
     gaps: dict[date, list[Gap]] = field(default_factory=dict)
+    # Those days, and the days to which entries of theirs are dated back.
+    days: set[date] = field(default_factory=set)
 
 
 @dataclass
@@ -87,7 +89,12 @@ class DayComparison:
                 compared.gaps[day] = find_gaps(exported, stored[day]) or []
         if contested:
             self._pair_by_traits(contested, compared)
+        compared.days = {day for day in (*booked, *self.surveyed.days) if self.day_of(day) in compared.booked}
         return compared
+
+    def day_of(self, booked_on: date) -> date:
+        """Return the day with which an entry is compared: the first of the period, if it is dated back."""
+        return min(max(booked_on, self.first_day), self.surveyed.statement.last_day)
 
     def accounts_for(self, row: Row, compared: ComparedDays) -> bool:
         """Whether the compared days have all that a stored statement in another format shares with this."""
@@ -125,11 +132,37 @@ class DayComparison:
 
     # --- both sides of a day ---
 
+    @property
+    def _knows_back_dating(self) -> bool:
+        """Whether an entry that is dated outside the period was booked within it, unlike a value date."""
+        return self.surveyed.has_booking_days and not self.rules.as_release_0_13
+
+    @cached_property
+    def first_day(self) -> date:
+        """Its first day: that of its first entry, unless stored balances show that this is dated back."""
+        statement = self.surveyed.statement
+        earliest_day = self.surveyed.earliest_day
+        starts_on = statement.starts_at.date() if statement.starts_at else earliest_day
+        if not (self._knows_back_dating and earliest_day < starts_on <= statement.last_day):
+            return earliest_day
+        # Some banks date the opening balance on the first day, so that `starts_on` is the second.
+        earlier = [row for row in self.nearby if earliest_day <= row["last_day"] < starts_on]
+        later = [row for row in self.nearby if row["last_day"] >= starts_on]
+        if any(row["opening_minor"] == self._opening_minor and row["entries"] for row in earlier):
+            return earliest_day
+        balances = {row["closing_minor"] for row in earlier} | {row["opening_minor"] for row in later}
+        is_within = any(
+            (row["last_day"], row["closing_minor"]) == (statement.last_day, statement.closing_minor)
+            and row["earliest_day"] < starts_on
+            for row in later
+        )
+        return starts_on if self._opening_minor in balances or is_within else earliest_day
+
     def _find_sharing(self, adjoining: Collection[str]) -> list[Row]:
         """Return the stored statements that share a day with this one, unless it only continues them."""
-        first_day = self.surveyed.earliest_day
+        first_day = self.first_day
         last_day = self.surveyed.statement.last_day
-        if not all(first_day <= day <= last_day for day in self.surveyed.days):
+        if not self._knows_back_dating and any(self.day_of(day) != day for day in self.surveyed.days):
             # Its days' balances are not known.
             return []
         sharing = [
@@ -158,13 +191,12 @@ class DayComparison:
         self, sharing: Sequence[Row]
     ) -> tuple[dict[date, list[BookedAmount]], dict[date, list[Segment]]]:
         """Return the booked entries of the statement's days, and the stored statements' part in each."""
-        period = (self.surveyed.earliest_day, self.surveyed.statement.last_day)
         booked: dict[date, list[BookedAmount]] = defaultdict(list)
         stored = defaultdict(list)
+        exported = zip(self.surveyed.movement_days, self.surveyed.movements, strict=True)
+        dated_back = Counter((day, minor) for day, (_, minor) in exported if self.day_of(day) != day)
         for row in sharing:
-            by_day = defaultdict(list)
-            for entry in self._booked_in(row):
-                by_day[entry.booked_on].append(entry)
+            by_day = self._divide_by_day(row, dated_back)
             balance_minor = row["opening_minor"] or 0
             has_balances = (
                 None not in (row["opening_minor"], row["closing_minor"]) and not row["awaits_pages"]
@@ -178,13 +210,31 @@ class DayComparison:
                     starts_at=row["starts_at"],
                     ends_at=None,
                     closes_on=row["last_day"],
+                    is_dated_back=self._knows_back_dating and _starts_after(row, day),
                 )
                 balance_minor = segment.closing_minor
-                if period[0] <= day <= period[1]:
+                if self.day_of(day) == day:
                     booked[day] += entries
                     if has_balances:
                         stored[day].append(segment)
         return booked, stored
+
+    def _divide_by_day(
+        self, row: Row, dated_back: Counter[tuple[date, int]]
+    ) -> dict[date, list[BookedAmount]]:
+        """Return a stored statement's entries by day, using up this one's `dated_back` days and amounts."""
+        # Then its back-dated entries are this one's too, whatever days they have now.
+        begins_alike = (row["first_day"], row["opening_minor"]) == (self.first_day, self._opening_minor)
+        by_day = defaultdict(list)
+        for entry in self._booked_in(row):
+            day = entry.booked_on
+            if dated_back[day, entry.signed_minor]:
+                dated_back[day, entry.signed_minor] -= 1
+                day = self.day_of(day)
+            elif begins_alike and self._knows_back_dating:
+                day = max(day, self.first_day)
+            by_day[day].append(entry)
+        return by_day
 
     @property
     def _opening_minor(self) -> int:
@@ -194,7 +244,7 @@ class DayComparison:
     def _indexes_by_day(self) -> dict[date, list[int]]:
         by_day = defaultdict(list)
         for index, day in enumerate(self.surveyed.movement_days):
-            by_day[day].append(index)
+            by_day[self.day_of(day)].append(index)
         return dict(by_day)
 
     @cached_property
@@ -252,7 +302,7 @@ class DayComparison:
         }
         exported: dict[tuple[date, int], dict[int, Traits]] = defaultdict(dict)
         for index, entry in enumerate(self.read_ahead()):
-            day_and_amount = (entry.booked_on, entry.signed_minor)
+            day_and_amount = (self.day_of(entry.booked_on), entry.signed_minor)
             if day_and_amount not in contested:
                 continue
             if name := unchanged.pop((day_and_amount, *_as_written(entry)), None):
@@ -279,12 +329,13 @@ class DayComparison:
             self.connection,
             self.surveyed.statement.account,
             {entry.statement_id for entry in amounts.values()},
-            days={day for day, _ in wanted},
+            days={entry.booked_on for entry in amounts.values()},
             references=None,
         ):
             reading_store.keep_alive(self.connection)
-            if (entry.booked_on, entry.signed_minor) in wanted and entry.name in amounts:
-                booked[entry.booked_on, entry.signed_minor][entry.name] = self._traits_of_booked(entry)
+            day_and_amount = (self.day_of(entry.booked_on), entry.signed_minor)
+            if day_and_amount in wanted and entry.name in amounts:
+                booked[day_and_amount][entry.name] = self._traits_of_booked(entry)
         return booked
 
     def _traits_of_exported(self, entry: Entry) -> Traits:
@@ -292,7 +343,7 @@ class DayComparison:
         return Traits(
             bank_id=entry.servicer_reference[:MAX_REFERENCE] or first.transaction_id or first.entry_reference,
             payer=comparable(first.payer.account),
-            reference=first.bank_reference,
+            reference=self._reference_of(first.bank_reference, first.text),
             text=comparable(first.text),
             end_to_end_id=first.end_to_end_id.lower(),
             others=tuple(line.shown for line in others),
@@ -302,10 +353,14 @@ class DayComparison:
         return Traits(
             bank_id=entry.servicer_reference or entry.transaction_id or entry.entry_reference,
             payer=comparable(self.payer_of(entry)),
-            reference=entry.bank_reference,
+            reference=self._reference_of(entry.bank_reference, entry.text),
             text=comparable(entry.text),
             end_to_end_id=entry.end_to_end_id.lower(),
         )
+
+    def _reference_of(self, reference: str, text: str) -> str:
+        """Let the text stand in for a missing reference, or a renumbered bank id alone would pair entries."""
+        return reference if self.rules.as_release_0_13 else reference or text
 
     # --- refusals ---
 
@@ -331,6 +386,10 @@ class DayComparison:
             "export that day in the format and detail in which it was first read, or only the rest of it;"
             " the other days can be exported alone",
         )
+
+
+def _starts_after(row: Row, day: date) -> bool:
+    return row["starts_at"] is not None and day < min(row["starts_at"].date(), row["last_day"])
 
 
 def _as_written(entry: Entry) -> tuple[str, str, str]:

@@ -17,7 +17,15 @@ from banks.iso20022.formats.answers import NO_REASON
 from banks.iso20022.formats.entries import Detail, Entry, Party
 from banks.iso20022.formats.own_ids import as_ours, file_ids_in, ids_in_field, searched_text, transfer_ids_in
 from banks.iso20022.formats.reason_codes import reason_code
-from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
+from banks.iso20022.formats.references import (
+    ALSO_QUOTED,
+    MAX_REFERENCE,
+    MAX_TEXT,
+    ReferenceFinder,
+    payer_text,
+    text_of,
+    with_also_quoted,
+)
 from banks.iso20022.payments.batch_debits import paid_by_batch
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements.batches import OpenBatch, Shown, not_shown, split, split_as_release_0_2
@@ -69,6 +77,8 @@ class BookedCredit:
 
     statement_line: str
     amount_minor: int
+    # Its reference, or else its text; only in `Known.unreferenced`.
+    wording: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +93,8 @@ class Known:
     returns: Mapping[str, str] = field(default_factory=dict)
     # The ids that were looked up to fill `credits`.
     taken_back: frozenset[str] = frozenset()
+    # For each amount that was looked up: the credits that a reversal may name by a payer's words.
+    unreferenced: Mapping[int, Sequence[BookedCredit]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +119,8 @@ class Rules:
     as_release_0_11: bool = False
     # For a file of release 0.12 or earlier, which compared no days by amount, and read wrongly encoded files.
     as_release_0_12: bool = False
-    # For a file of release 0.13 or earlier, which guessed the encoding of a provider's report.
+    # For a file of release 0.13 or earlier, which took any text for a reference, booked every entry with a
+    # new id, and guessed the encoding of a provider's report.
     as_release_0_13: bool = False
 
     @classmethod
@@ -135,6 +148,8 @@ class Line(Struct, frozen=True):
     kind: CreditKind | DebitKind
     bank_reference: str = ""
     other_references: tuple[str, ...] = ()
+    # The payer's words where a reference should be. They are published only as a part of `text`.
+    free_text: str = ""
     text: str = ""
     end_to_end_id: str = ""
     transaction_id: str = ""
@@ -159,7 +174,7 @@ class Line(Struct, frozen=True):
     def shown(self) -> Shown:
         return (
             self.amount_minor if self.is_credit else -self.amount_minor,
-            self.bank_reference,
+            self.bank_reference or self.free_text,
             self.end_to_end_id,
         )
 
@@ -185,6 +200,17 @@ def named_files(entry: Entry) -> list[str]:
     return names + [
         name for detail in entry.details for name in (detail.message_id, detail.payment_information_id)
     ]
+
+
+def reversed_amounts(entry: Entry, account: str, rules: Rules) -> set[int]:
+    """Return the amounts of an entry's reversals that have a payer's words in place of a reference."""
+    explanation = _Explanation(entry, account, Known(), rules)
+    if entry.is_credit:
+        may_reverse = any(detail.is_credit is False for detail in entry.details)
+    else:
+        may_reverse = not all(map(explanation.may_be_our_debit, entry.details or [Detail()]))
+    lines = explanation.lines() if may_reverse else []
+    return {line.amount_minor for line in lines if line.kind is DebitKind.REVERSAL and line.free_text}
 
 
 def debited_ids(entry: Entry, account: str, rules: Rules) -> set[str]:
@@ -235,6 +261,7 @@ def known_after(known: Known, told: Mapping[str, Line]) -> Known:
     """Return `known` updated with newly classified lines (keyed by id), so that later entries see them."""
     transfers: dict[str, OurTransfer] = {}
     credits_: dict[str, Sequence[BookedCredit]] = {}
+    unreferenced: dict[int, Sequence[BookedCredit]] = {}
     for name, line in told.items():
         ours = line.settles or line.returns
         if ours in known.transfers:
@@ -249,17 +276,22 @@ def known_after(known: Known, told: Mapping[str, Line]) -> Known:
             for id_ in {line.end_to_end_id, line.transaction_id} & known.taken_back:
                 before = credits_.get(id_, known.credits.get(id_, ()))
                 credits_[id_] = [*before, BookedCredit(name, line.amount_minor)]
+        if line.is_credit and line.amount_minor in known.unreferenced:
+            before = unreferenced.get(line.amount_minor, known.unreferenced[line.amount_minor])
+            credit = BookedCredit(name, line.amount_minor, line.bank_reference or line.text)
+            unreferenced[line.amount_minor] = [*before, credit]
     settled = {line.settles for line in told.values() if line.settles}
     files = known.files
     if settled and files:
         files = {name: _marked_debited(of_file, settled) for name, of_file in files.items()}
-    if not (transfers or credits_ or settled):
+    if not (transfers or credits_ or unreferenced or settled):
         return known
     return replace(
         known,
         transfers={**known.transfers, **transfers},
         files=files,
         credits={**known.credits, **credits_},
+        unreferenced={**known.unreferenced, **unreferenced},
     )
 
 
@@ -409,7 +441,29 @@ class _Explanation(Struct, frozen=True):
             line = self._debit(detail, line, ours)
         if is_whole or detail.is_several:
             line = self._marked_open(detail, line)
-        return [self._with_other_references(detail, line, is_whole=is_whole), *charges]
+        line = self._with_other_references(detail, line, is_whole=is_whole)
+        return [self._without_free_text(detail, line), *charges]
+
+    def _without_free_text(self, detail: Detail, line: Line) -> Line:
+        """Move a payer's words from the reference, which is kept for ever, to the text, which is erased."""
+        words = line.bank_reference
+        if self.rules.as_release_0_13 or not self.rules.references.is_free_text(words, detail):
+            return line
+        text = with_also_quoted(line.text, [words])[:MAX_TEXT] if line.text else words
+        line = replace(line, bank_reference="", free_text=words, text=text)
+        if line.kind is DebitKind.REVERSAL and not (line.takes_back or line.is_open):
+            return replace(line, takes_back=self._taken_back_by_text(line))
+        return line
+
+    def _taken_back_by_text(self, reversal: Line) -> str:
+        """Return the id of the only credit with a reversal's amount and words, which Holdfast cannot see."""
+        words = comparable(reversal.free_text)
+        fitting = [
+            credit
+            for credit in self.known.unreferenced.get(reversal.amount_minor, ())
+            if words == comparable(payer_text(credit.wording.rpartition(ALSO_QUOTED)[2]))
+        ]
+        return fitting[0].statement_line if len(fitting) == 1 else ""
 
     def _with_other_references(self, detail: Detail, line: Line, *, is_whole: bool) -> Line:
         is_batch = detail.is_several or (line.is_open and self.entry.breakdown_id)

@@ -136,6 +136,23 @@ class BookedEntry:
     payer: bytes | None
 
 
+class EntryContent(NamedTuple):
+    """A bank entry that is stored: its total, its file, and the fields of its largest line."""
+
+    name: str
+    statement_line: str
+    statement_id: str
+    booked_on: date
+    signed_minor: int
+    file: str
+    end_to_end_id: str
+    bank_reference: str
+    text: str
+    booked_at: str
+    value_date: str
+    payer: bytes | None
+
+
 class BookedEntries:
     """An index of stored entries, for finding duplicates in a new statement; each can match only once."""
 

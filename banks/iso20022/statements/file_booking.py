@@ -15,7 +15,6 @@ from banks.iso20022.formats.own_ids import as_ours, spellings
 from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store, statuses
-from banks.iso20022.statements.added_names import is_added
 from banks.iso20022.statements.booking import FileOutcome, StatementBook
 from banks.iso20022.statements.decisions import Rules
 from banks.iso20022.statements.observing import Observer
@@ -87,7 +86,7 @@ def _book_entries(
             parsed.statements,
             parsed.name,
             rules=parsed.rules,
-            is_added=is_added(parsed.name, parsed.sha256),
+            sha256=parsed.sha256,
             observer=observer,
         )
     returns = parsed.returns

@@ -21,7 +21,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.payments.schemes import is_within_sepa
 from banks.iso20022.payments.unsent_debits import record_debited_ids
 from banks.iso20022.statements import reading_store
-from banks.iso20022.statements.batches import Breakdown, OpenBatch, choose_breakdown, entries_of
+from banks.iso20022.statements.batches import Breakdown, OpenBatch, choose_breakdown, disguised, entries_of
 from banks.iso20022.statements.continuity import sort_by_number
 from banks.iso20022.statements.decisions import (
     Known,
@@ -32,6 +32,7 @@ from banks.iso20022.statements.decisions import (
     explain_breakdown,
     known_after,
     named_files,
+    reversed_amounts,
 )
 from banks.iso20022.statements.observing import Observer
 from banks.iso20022.statements.payee_checks import PayeeChecker
@@ -266,7 +267,11 @@ class LineWriter:
             breakdown_id=entry.breakdown_id,
             bank_reference=lines[name].bank_reference,
             other_references=lines[name].other_references,
-            shown=[line.shown for line in lines.values() if not line.is_open],
+            shown=[
+                disguised(line.shown) if line.free_text else line.shown
+                for line in lines.values()
+                if not line.is_open
+            ],
         )
 
     def _parts(self, batch: OpenBatch) -> dict[str, Line]:
@@ -314,7 +319,16 @@ class LineWriter:
                 self._breakdowns[key][row["id"]] = Breakdown(
                     row["id"], row["content"], row["message_id"], entry
                 )
-        self._known = find_known_of(self._connection, [*entries, *listed], self._account)
+        loaded = [*entries, *listed]
+        amounts_minor = set[int]().union(
+            *(reversed_amounts(entry, self._number, self._rules) for entry in loaded)
+        )
+        self._known = replace(
+            find_known_of(self._connection, loaded, self._account),
+            unreferenced=reading_store.find_unreferenced_credits(
+                self._connection, self._account, amounts_minor
+            ),
+        )
 
     def _add(self, lines: Mapping[str, Line], place: _Place, *, awaits_breakdown: bool = False) -> None:
         self._known = known_after(self._known, lines)

@@ -12,7 +12,7 @@ from banks.iso20022.payments.store import Row
 from banks.iso20022.payments.upload_store import is_cancelled_sql
 from banks.iso20022.statements.continuity import ReadStatement
 from banks.iso20022.statements.decisions import BookedCredit, Known, OurTransfer
-from banks.iso20022.statements.duplicates import BookedAmount, BookedEntry
+from banks.iso20022.statements.duplicates import BookedAmount, BookedEntry, EntryContent
 from infra.postgres.arrays import text_array
 from infra.postgres.lookups import lookup_sql
 
@@ -63,7 +63,7 @@ def write_file(connection: Connection, row: Row) -> None:
             VALUES (:file, :sha256, :state, :kind, :sentence, :statements, :entries)
             ON CONFLICT (file) DO UPDATE SET state = excluded.state, kind = excluded.kind,
                 sentence = excluded.sentence, statements = excluded.statements, entries = excluded.entries,
-                received_at = clock_timestamp()
+                received_at = clock_timestamp(), reads_anyway = false
             WHERE received_files.state <> 'read'
         """),
         row,
@@ -85,6 +85,13 @@ def find_retries(connection: Connection) -> dict[str, str | None]:
         text("SELECT file, kind FROM connector.received_files WHERE state = 'retry' ORDER BY received_at")
     )
     return {row.file: row.kind for row in rows}
+
+
+def is_to_be_read_anyway(connection: Connection, sha256: str) -> bool:
+    """Whether two operators have found that the refused file with this content repeats no entry."""
+    query = """SELECT EXISTS (SELECT FROM connector.received_files
+                              WHERE state = 'retry' AND reads_anyway AND sha256 = :sha256)"""
+    return bool(connection.scalar(text(query), {"sha256": sha256}))
 
 
 def delete_refusal(connection: Connection, sha256: str) -> None:
@@ -132,6 +139,29 @@ def find_known(
         returns={row["end_to_end_id"]: row["reason"] for row in announced},
         taken_back=frozenset(taken_back),
     )
+
+
+def find_unreferenced_credits(
+    connection: Connection, account: str, amounts_minor: Collection[int]
+) -> dict[int, list[BookedCredit]]:
+    """Return for each amount the credits whose reference is empty, or not one word with a digit."""
+    found: dict[int, list[BookedCredit]] = {amount_minor: [] for amount_minor in amounts_minor}
+    if not found:
+        return found
+    # The first two conditions are those of `lines_unreferenced_idx`.
+    rows = connection.execute(
+        text("""
+            SELECT statement_line, amount_minor,
+                   coalesce(nullif(data->>'bank_reference', ''), data->>'text', '') AS wording
+            FROM connector.lines
+            WHERE is_credit AND data->>'bank_reference' !~ '^[^ ]*[0-9][^ ]*$'
+                AND amount_minor = ANY(CAST(:amounts AS bigint[])) AND account = :account
+        """),
+        {"account": account, "amounts": [*found]},
+    )
+    for row in rows:
+        found[row.amount_minor].append(BookedCredit(*row))
+    return found
 
 
 def find_files(connection: Connection, message_ids: Collection[str]) -> dict[str, list[OurTransfer]]:
@@ -227,6 +257,42 @@ def find_booked_entries(
         references=None if references is None else list(references),
     )
     return [BookedEntry(**row) for row in rows]
+
+
+def find_entries_like(
+    connection: Connection,
+    account: str,
+    statement_ids: Collection[str],
+    wanted: Collection[tuple[date, int]],
+    *,
+    except_file: str = "",
+) -> list[EntryContent]:
+    """Return the entries of these statements that have one of these days and signed amounts."""
+    # The largest line stands for a batch, in whatever order a file lists its transactions.
+    rows = _select(
+        connection,
+        """
+            SELECT DISTINCT ON (name) name, statement_line, statement_id, booked_on, signed_minor, file,
+                   coalesce(end_to_end_id, '') AS end_to_end_id, data->>'bank_reference' AS bank_reference,
+                   coalesce(data->>'text', '') AS text, data->>'booked_at' AS booked_at,
+                   coalesce(data->>'value_date', '') AS value_date, payer
+            FROM (
+                SELECT *, CAST(sum(CASE WHEN is_credit THEN amount_minor ELSE -amount_minor END)
+                              OVER (PARTITION BY name) AS bigint) AS signed_minor
+                FROM connector.lines, split_part(statement_line, '.', 1) AS name
+                WHERE account = :account AND statement_id = ANY(:ids) AND booked_on = ANY(:days)
+                    AND file <> :except_file
+            ) AS l
+            WHERE signed_minor IN (SELECT unnest(CAST(:amounts AS bigint[])))
+            ORDER BY name, amount_minor DESC, end_to_end_id, bank_reference, text, seq
+        """,
+        statement_ids,
+        account=account,
+        except_file=except_file,
+        days=[*{day for day, _ in wanted}],
+        amounts=[*{amount_minor for _, amount_minor in wanted}],
+    )
+    return [EntryContent(**row) for row in rows if (row["booked_on"], row["signed_minor"]) in wanted]
 
 
 def find_booked_amounts(connection: Connection, account: str, statement_id: str) -> list[BookedAmount]:

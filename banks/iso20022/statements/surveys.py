@@ -62,6 +62,10 @@ class Survey:
         return opening is not None and opening + self.net_minor == self.statement.closing_minor
 
     @property
+    def has_no_balance(self) -> bool:
+        return self.statement.opening_minor is None and self.statement.closing_minor is None
+
+    @property
     def earliest_day(self) -> date:
         """The first day on which it may overlap another: without a period, that of its first entry."""
         statement = self.statement

@@ -42,6 +42,8 @@ class Segment:
     starts_at: datetime | None
     ends_at: datetime | None
     closes_on: date
+    # Whether a later day's statement has these entries, so that their balances are not this day's.
+    is_dated_back: bool = False
 
     @property
     def first_day(self) -> date:
@@ -106,7 +108,10 @@ def compare_day(
     if not (has_booking_days and exported.starts_earlier and exported.day < exported.closes_on):
         if any(_is_other_part(exported, other) for other in chain):
             return Match.UNKNOWN
-        if has_all and not _spans(exported, chain):
+        own = [
+            other for other in chain if not (other.is_dated_back and other.closes_on <= exported.closes_on)
+        ]
+        if has_all and not (_spans(exported, chain) or _spans(exported, own)):
             return Match.UNKNOWN
         if not has_all and not (has_booking_days and _begins_alike(exported, chain)):
             return Match.UNKNOWN

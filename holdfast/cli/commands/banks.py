@@ -60,6 +60,7 @@ lazy_command(account_app, "payouts", "workers.banking.accounts.commands:ChoosePa
 lazy_command(account_app, "quiet", "workers.banking.accounts.commands:ConfirmQuietDays")
 lazy_command(files_app, "add", "workers.banking.files.adding_commands:AddBankFiles")
 lazy_command(files_app, "retry", "workers.banking.files.commands:RetryBankFile")
+lazy_command(files_app, "read-anyway", "workers.banking.files.repeat_commands:ReadBankFileAnyway")
 lazy_command(files_app, "dismiss", "workers.banking.files.commands:DismissBankFile")
 lazy_command(files_app, "cancel", "workers.banking.files.commands:CancelHeldPayments")
 lazy_command(files_app, "left-out", "workers.banking.files.left_out_commands:FailLeftOutPayments")

@@ -119,7 +119,7 @@ def test_unaltered_exports_are_booked_in_any_order(bank, add, form, history, cas
         check_books(bank, history, ranges)
 
 
-def test_export_of_part_of_a_booked_day_always_gives_a_warning(bank, add):
+def test_export_of_part_of_a_booked_day_is_refused(bank, add):
     third = replace(SMALL, servicer_reference="B-3")
     add(iso.statement([LARGE, SMALL, third], "0", "400"))
     altered = replace(SMALL, payer=iso.BUYERS.replace("E", "\N{CYRILLIC CAPITAL LETTER IE}"))
@@ -129,7 +129,9 @@ def test_export_of_part_of_a_booked_day_always_gives_a_warning(bank, add):
         "2.xml": middle.replace(b"<Ntry>", b"<Ntry><NtryRef>123456789</NtryRef>"),
         "3.xml": iso.statement([third], "300", "400", sequence=4),
     }
-    assert "may book entries twice" in add(zipped(parts)).warning
+    with pytest.raises(CommandFailed, match="export the whole day"):
+        add(zipped(parts))
+    assert bank.amounts() == [20_000, 10_000, 10_000]
 
 
 def test_statements_of_one_day_are_booked_in_any_order(bank, add):

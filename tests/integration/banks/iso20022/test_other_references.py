@@ -31,10 +31,14 @@ def shop(harness):
 
 @pytest.fixture
 def pay(bank, harness):
+    balances = [0]
+
     def pay(*details):
+        balances.append(balances[-1] + 100 * len(details))
         entries = [entry("100.00", detail, reference=fresh("R")) for detail in details]
-        bank.send(statement("", "", *entries, id_=fresh("S")))
-        harness.send_bank_events(*(bank_credited(event.data) for event in publish(bank)))
+        bank.send(statement(f"{balances[-2]}", f"{balances[-1]}", *entries, id_=fresh("S")))
+        credits_ = [event.data for event in publish(bank) if "amount" in event.data]
+        harness.send_bank_events(*map(bank_credited, credits_))
         harness.fire_timers("match_credits")
 
     return pay

@@ -1,20 +1,22 @@
 """Whole days are compared with the booked ones by amount, so each entry is booked once in any export."""
 
-import json
-from collections import Counter
 from dataclasses import replace
-from datetime import date
 from itertools import permutations
 from random import Random
 
 import pytest
 
-from accounting.actions.disclosure import ReplyKey
 from banks.iso20022.statements import statement_files
-from banks.iso20022.statements.feed import STATEMENT_CLOSED
-from tests.integration.banks.iso20022.exported_ranges import breaks, events
+from tests.integration.banks.iso20022.exported_ranges import events
+from tests.integration.banks.iso20022.true_exports import (
+    add_as_previewed,
+    as_booked,
+    booked,
+    check_complete,
+    deliver,
+    refusals,
+)
 from tests.workflow_support.by_hand import BankByHand
-from tests.workflow_support.iso_connector import publish
 from tests.workflow_support.statement_files import OTHER_BUYER
 from tests.workflow_support.true_bank import DAYS, FORMATS, Ids, TrueBank, any_style, random_exports
 
@@ -27,65 +29,6 @@ def bank(engine, tmp_path):
     bank = BankByHand.in_folder(engine, tmp_path)
     yield bank
     bank.kept.close()
-
-
-def book_by(bank, form):
-    if bank.profile.statements.book_by != form or bank.profile.statements.every_business_day:
-        bank.configure(f'book_by = "{form}"\nevery_business_day = false')
-
-
-def deliver(bank, *exports):
-    for export in exports:
-        book_by(bank, export.form)
-        summary = bank.send(export.content)
-    return summary
-
-
-def add_as_previewed(bank, harness, export):
-    """Have operators add an export, and check that it books what its dry run has shown."""
-    book_by(bank, export.form)
-    key = ReplyKey()
-    answer = bank.dry_run(export.content, reply_key=key.public)
-    assert answer.refusal is None
-    before = len(bank.emitted())
-    bank.add(harness, export.content)
-    bank.read_added()
-    new = [(line["booked_at"][:10], line["amount"], line["text"]) for line in bank.emitted()[before:]]
-    shown = key.open(json.dumps(answer.entries))["entries"]
-    assert [(entry["day"], abs(entry["amount"]), entry["text"]) for entry in shown] == new
-    [statement] = answer.members[0].statements
-    assert statement.new.credited + statement.new.debited == sum(amount for _, amount, _ in new)
-    assert statement.warnings == []
-
-
-def booked(bank):
-    return Counter(
-        (
-            date.fromisoformat(line["booked_at"][:10]),
-            line["amount"] // (100 if line["kind"] == "payment" else -100),
-            line["bank_reference"] if line["kind"] == "payment" else "",
-        )
-        for line in bank.emitted()
-    )
-
-
-def as_booked(transfers):
-    return Counter((transfer.booked_at.date(), transfer.euros, transfer.reference) for transfer in transfers)
-
-
-def refusals(bank):
-    return bank.query("SELECT sentence FROM connector.received_files WHERE state <> 'read'")
-
-
-def check_complete(bank, true_bank):
-    assert refusals(bank) == []
-    assert booked(bank) == as_booked(true_bank.transfers)
-    assert breaks(bank) == []
-    closed = [event.data for event in publish(bank) if event.type == STATEMENT_CLOSED]
-    assert sum(statement["entries"] for statement in closed) == len(true_bank.transfers)
-    last_day = max(statement["to"] for statement in closed)
-    closings = [statement["closing"] for statement in closed if statement["to"] == last_day]
-    assert 100 * true_bank.closing_balance(FRIDAY) in closings
 
 
 @pytest.mark.matrix(keep=12)
@@ -226,7 +169,7 @@ def test_export_is_refused_if_nothing_shows_which_equal_amount_is_new(bank):
     assert "has 2 entries of 25.00 EUR on 2026-12-07 and Holdfast has booked 1" in reason
     assert bank.amounts() == [2_500]
     deliver(bank, true_bank.export_days(MONDAY, MONDAY))
-    assert bank.booked() == [(2_500, "Sweep"), (2_500, "ACME-100002")]
+    assert bank.booked() == [(2_500, ""), (2_500, "ACME-100002")]
 
 
 @pytest.mark.parametrize("changed", [(25, -30), (25,), (30, -30)], ids=str)

@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.profile import Profile
+from banks.iso20022.statements.repeats import READ_ANYWAY
 from holdfast.command_names import current_name
 from infra.crypto.destinations import destination_context
 from infra.crypto.encryption import Vault
@@ -243,6 +244,17 @@ def payments_in_doubt(world):
     listed = f"file,end_to_end_id,amount,currency,account\nHFNR6JLFHCQEWMJW,{'a' * 32},1.00,EUR,12345678\n"
     figures = ("--none-in-transit", "--count", "1", "--total", "1.00 EUR")
     return Case(("bank", "files", "confirm", *figures, "--list", "-", "--evidence", "a letter"), stdin=listed)
+
+
+@case("bank files read-anyway")
+def a_file_that_may_repeat_entries(world):
+    world.harness.execute(
+        "INSERT INTO connector.received_files (file, sha256, state, sentence)"
+        " VALUES (:file, :file, 'refused', :reason)",
+        file=(file := fresh("notification")),
+        reason=f"statement N-2 may repeat booked entries; {READ_ANYWAY}",
+    )
+    return Case(("bank", "files", "read-anyway", file))
 
 
 @case("bank files discard")

@@ -274,7 +274,7 @@ def test_statement_is_read_despite_stray_newlines_tag_like_text_or_decimal_point
         ("?20SVWZ+ACME-100001?2122.12.2026", A),
         ("?20EREF+E-1?21SVWZ+acme 100?22001?2322.12.2026", A),
         ("?20SVWZ+Order?21RF185390075?2247034?2322.12.2026", "RF18539007547034"),
-        ("?20SVWZ+for orders ACME-100001?217", "for orders ACME-1000017"),
+        ("?20SVWZ+for orders ACME-100001?217", ""),
     ],
 )
 def test_reference_is_found_within_or_across_subfields(lines, subfields, reference):

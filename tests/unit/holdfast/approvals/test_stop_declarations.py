@@ -17,6 +17,7 @@ END_NO_STOP = {
     "actions accept", "bank account add", "bank account assign", "bank account end",
     "bank account instructions", "bank account payouts", "bank account quiet", "bank files add",
     "bank files cancel", "bank files discard", "bank files dismiss", "bank files left-out", "bank files lost",
+    "bank files read-anyway",
     "bank files resolve", "bank files retry", "bank files review", "book charge", "book difference",
     "book funding", "book interest", "book write-off", "claim add", "claim undo", "events replay",
     "keys reencrypt", "keys rotate", "loss assign", "loss dismiss", "loss withdraw", "order cancel",
