@@ -11,7 +11,16 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
-from banks.wire import MAX_BODY_BYTES, TRANSFER, RequestRefused, TransferRequest, invalid, read_request
+from banks.wire import (
+    MAX_BODY_BYTES,
+    PAYEE_QUERY,
+    TRANSFER,
+    PayeeQuery,
+    RequestRefused,
+    TransferRequest,
+    invalid,
+    read_request,
+)
 
 KEY_HEADER = "idempotency-key"
 _PAGE = 500
@@ -37,6 +46,9 @@ class TransferBook(Protocol):
     def find(self, end_to_end_id: str) -> Answer:
         """Return a transfer's status."""
 
+    def match_payee(self, query: PayeeQuery, /) -> Sequence[str] | None:
+        """Return those of the accounts that the transfer has paid; None if its payee is not known."""
+
     def transfers_after(self, seq: int, limit: int) -> Sequence[Answer]:
         """List the transfers submitted after sequence number `seq`, oldest first."""
 
@@ -56,6 +68,7 @@ class TransferInterface:
             Route("/transfers", self.list_transfers, methods=["GET"]),
             # An id may contain a slash.
             Route("/transfers/{end_to_end_id:path}", self.find, methods=["GET"]),
+            Route("/payee-matches", self.match_payee, methods=["POST"]),
             Route("/returns", self.list_returns, methods=["GET"]),
         ]
 
@@ -72,6 +85,10 @@ class TransferInterface:
 
     async def find(self, request: Request) -> Response:
         return JSONResponse(await run_in_threadpool(self._book.find, request.path_params["end_to_end_id"]))
+
+    async def match_payee(self, request: Request) -> Response:
+        query = read_request(PAYEE_QUERY, await read_body(request))
+        return JSONResponse({"paid": await run_in_threadpool(self._book.match_payee, query)})
 
     async def list_transfers(self, request: Request) -> Response:
         found = await run_in_threadpool(self._book.transfers_after, *_page(request))

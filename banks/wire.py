@@ -55,6 +55,13 @@ class TransferRequest(Strict):
                 return self.destination_id, reference
 
 
+class PayeeQuery(Strict):
+    """Asks which of these IBANs or account numbers a transfer has paid."""
+
+    end_to_end_id: EndToEndId
+    accounts: list[str]
+
+
 class RequestRefused(Exception):
     """The bank rejected the request."""
 
@@ -65,6 +72,7 @@ class RequestRefused(Exception):
 
 
 TRANSFER: TypeAdapter[TransferRequest] = TypeAdapter(TransferRequest)
+PAYEE_QUERY: TypeAdapter[PayeeQuery] = TypeAdapter(PayeeQuery)
 
 
 def read_request[RequestT](kind: TypeAdapter[RequestT], body: bytes) -> RequestT:

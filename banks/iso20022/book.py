@@ -23,7 +23,14 @@ from banks.iso20022.payments.writing import compare_payee, debtor_account, route
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.transport.kept_files import KeptFiles
-from banks.wire import ReturnOfCredit, TransferRequest, conflicting_duplicate, in_doubt, never_seen
+from banks.wire import (
+    PayeeQuery,
+    ReturnOfCredit,
+    TransferRequest,
+    conflicting_duplicate,
+    in_doubt,
+    never_seen,
+)
 from infra.crypto.encryption import DecryptionFailed, Vault
 from schemas.postal_address import PostalAddress
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
@@ -106,6 +113,22 @@ class JournalBook:
         if known["payee_check"] == PayeeCheck.DIFFERS:
             raise conflicting_duplicate(end_to_end_id)
         return _answer(known)
+
+    def match_payee(self, query: PayeeQuery) -> list[str] | None:
+        """Return those of the accounts that a payment has in `kept`; None if it is not there, or erased."""
+        with self._engine.begin() as connection:
+            known = store.find_transfer(connection, query.end_to_end_id)
+        file = known["message_id"] if known else None
+        if file is None or not self._kept.has(file):
+            return None
+        paid = self._read_paid_accounts(file).get(query.end_to_end_id)
+        if not paid:
+            return None
+        return [
+            account
+            for account in query.accounts
+            if compare_payee(Payee("", account), paid) is PayeeCheck.SAME
+        ]
 
     def transfers_after(self, seq: int, limit: int) -> list[Answer]:
         with self._engine.begin() as connection:

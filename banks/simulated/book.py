@@ -31,7 +31,7 @@ from banks.simulated.wire import (
     SettlementRequest,
     StatementRequest,
 )
-from banks.wire import TransferRequest, conflicting_duplicate, never_seen
+from banks.wire import PayeeQuery, TransferRequest, conflicting_duplicate, never_seen
 
 _LONGEST_SLEEP_SECONDS = 60.0
 _WELL_BEHAVED = BehaviourRequest(behaviour=Behaviour.SETTLE)
@@ -96,6 +96,9 @@ class Book:
             if known is None:
                 raise never_seen(end_to_end_id)
             return known.answer()
+
+    def match_payee(self, _query: PayeeQuery) -> None:
+        """Return None, because the journal keeps no accounts."""
 
     def returns_after(self, seq: int, limit: int) -> list[dict[str, str | int]]:
         """List the returns after journal position `seq`, oldest first."""

@@ -195,13 +195,11 @@ def test_lost_payout_with_an_unknown_withdrawal_id_is_charged_to_its_seller(site
     [file] = [path.read_text() for path in (site.disk / "kept").glob("*.xml") if transfer in path.read_text()]
     assert ACCOUNTS["s-a"] in file
 
-    charge = ("--shop", shop.id, "--seller", "s-a", "--amount", "200.00 EUR")
-    system.holdfast_of_the_owner(("clawback", "add", *charge, *BY_TWO))
-    assert "--override transfer_unknown_to_us=1" in site.refuses(*RESUME)
-    system.holdfast_of_the_owner((*RESUME, "--override", "transfer_unknown_to_us=1"))
-    site.deliver(statement)
-    [(debit,)] = site.wait(lambda: sql(system, "SELECT statement_line FROM bank_debits"), "its debit")
-    system.holdfast("book", "write-off", "sim", debit, *BY_TWO)
+    by_transfer = ("recover", "import", "payout", "--shop", shop.id, "--transfer", transfer, *BY_TWO)
+    assert "does not have the account" in site.refuses(*by_transfer, "--seller", "s-b")
+    system.holdfast_of_the_owner((*by_transfer, "--seller", "s-a"))
     site.await_findings()
-    assert "written off" in site.refuses(*site.import_payout("w-1", "s-a"))
+    system.holdfast(*RESUME)
+    site.deliver(statement)
+    await_settled(site, f"imported-{transfer}")
     site.check_books(a=20_000, b=0)

@@ -1,5 +1,6 @@
 """A connector without its threads: the test triggers each step."""
 
+import asyncio
 import json
 import threading
 from collections.abc import Callable, Sequence
@@ -8,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 from sqlalchemy import Engine, text
 
@@ -18,7 +20,7 @@ from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.retention import RetentionPass, RetentionProgress
-from banks.iso20022.server import watch_journal
+from banks.iso20022.server import create_app, watch_journal
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.feed import JournalFeed
 from banks.iso20022.statements.reading import FileReader
@@ -33,6 +35,7 @@ from infra.crypto.encryption import Vault
 from infra.postgres.advisory_locks import AdvisoryLock
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.harness import ensure_deployment
+from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer, TransferInstruction
 
 PROFILE = f"""
@@ -285,6 +288,23 @@ def publish(connector):
         feed.mark_published(batch, "message")
         events += batch
     return events
+
+
+def http_bank(connector):
+    """Return a client of the connector's HTTP interface that calls it in this process."""
+    bank = HttpBank("http://127.0.0.1", timeout_s=5)
+    bank.close()
+    transport = httpx.ASGITransport(create_app(connector.book, None))
+
+    async def serve(request):
+        response = await transport.handle_async_request(request)
+        return httpx.Response(response.status_code, stream=httpx.ByteStream(await response.aread()))
+
+    bank._client = httpx.Client(
+        base_url="http://127.0.0.1",
+        transport=httpx.MockTransport(lambda request: asyncio.run(serve(request))),
+    )
+    return bank
 
 
 class BankOfFiles:

@@ -45,6 +45,10 @@ _INCONCLUSIVE_STATUSES = frozenset(
         HTTPStatus.TOO_MANY_REQUESTS,
     }
 )
+# What a bank answers to a request that it does not implement. One that lists its routes may forbid all others.
+_NOT_OFFERED = frozenset(
+    {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED}
+)
 _MAX_DETAIL_CHARACTERS = 200
 _MAX_CODE_CHARACTERS = 35
 _MIN_SECRET_CHARACTERS = 3
@@ -127,6 +131,10 @@ class _Return(_Answer):
 
 class _Returns(_Answer):
     returns: list[_Return]
+
+
+class _PayeeMatches(_Answer):
+    paid: list[str] | None
 
 
 class _Health(_Answer):
@@ -272,6 +280,27 @@ class HttpBank:
             )
             for entry in sorted(answer.transfers, key=lambda entry: entry.seq)
         ]
+
+    def match_payee(self, end_to_end_id: str, accounts: Sequence[str]) -> Sequence[str] | None:
+        """
+        Return those of the accounts that a transfer has paid; None if the bank cannot compare them.
+
+        Raises:
+            BankUnavailable: there was no readable answer.
+        """
+        body = json.dumps({"end_to_end_id": end_to_end_id, "accounts": accounts}).encode()
+        try:
+            response = self._exchange(
+                "POST", "/payee-matches", body=body, headers={"Content-Type": "application/json"}
+            )
+        except _NoAnswer as error:
+            raise BankUnavailable(f"the payee of {end_to_end_id}: {error.why}") from error
+        if response.status in _NOT_OFFERED:
+            return None
+        answer = _parse(_PayeeMatches, response.body) if response.status == HTTPStatus.OK else None
+        if answer is None:
+            raise BankUnavailable(f"the payee of {end_to_end_id}: unreadable, HTTP {response.status}")
+        return answer.paid
 
     def health(self) -> _Health:
         """Ask the ISO 20022 connector for its last login and failing tasks; other banks report neither."""

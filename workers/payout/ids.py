@@ -38,6 +38,15 @@ def payout_id_of(shop_id: ShopId, withdrawal_id: str) -> UUID:
     return key_id("payout", shop_id, withdrawal_id)
 
 
+def imported_withdrawal_id(payout_id: UUID) -> str:
+    """
+    Name a withdrawal that operators import by its transfer's id, because nobody knows its own.
+
+    Its payout id is the lost one, so `payout_id_of` does not apply to this name.
+    """
+    return f"imported-{payout_id.hex}"
+
+
 def end_to_end_id_of(payout_id: UUID) -> str:
     """Return the transfer's id at the bank: 32 characters, where ISO 20022 allows 35."""
     return payout_id.hex

@@ -1,5 +1,6 @@
 """Operators' commands after a database restore: replay, import lost transfers, and resume payouts."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Annotated
@@ -13,16 +14,17 @@ from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command
 from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
-from accounting.actions.policy import Approval, Policy
+from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
+from infra.postgres.deployment import Gate
 from ledger.ids import SellerId
 from workers.escrow.disputes import commands as refunds
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.payment.orders.store import find_order_currency
-from workers.payout.ids import end_to_end_id_of, payout_id_of
+from workers.payout.ids import end_to_end_id_of, imported_withdrawal_id, payout_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.pauses.commands import describe_remaining_stops, submit_waiting
 from workers.payout.withdrawals import commands as payouts
@@ -31,6 +33,7 @@ from workers.recovery.data_loss_store import declare_loss, end_losses, find_loss
 from workers.recovery.decisions import Decision, DiscrepancyKind, concerns_payouts, is_among
 from workers.recovery.high_water_store import find_server
 from workers.recovery.overrides import check_overrides, read_override
+from workers.recovery.paid_accounts import find_paid_destinations
 from workers.recovery.release_pauses import pause_for_incomplete_replay, remind_of_releases
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
 from workers.recovery.restore_reconciliation import (
@@ -309,46 +312,80 @@ class _ImportTransfer(Command):
         )
 
 
+def _read_transfer_id(value: str) -> str:
+    if not re.fullmatch(r"[0-9a-fA-F]{32}", value):
+        raise ValueError("must be the 32 hexadecimal digits that `holdfast recover report` lists")
+    return value.lower()
+
+
 class ImportPayout(_ImportTransfer):
     """
     Book a payout that the bank made but a database restore lost.
 
-    Use it for a payout that `recover report` lists and whose request the shop will not resend. Amount and
-    state come from the bank. If the seller's available balance is too low, the rest becomes debt, which later
-    sales pay off. Nothing is sent to the bank.
+    Use it for a payout that `recover report` lists and whose request the shop will not resend. Give
+    --withdrawal if the shop knows that id, and otherwise --transfer. The seller must have the account that
+    was paid. Amount and state come from the bank. If the seller's available balance is too low, the rest
+    becomes debt, which later sales pay off. Nothing is sent to the bank.
     """
 
-    policy = Policy("recover adopt payout", Approval.TWO_ABOVE_LIMIT, "an import")
-    example = "--shop acme --withdrawal w-1 --seller s-1 --destination d-1 --why 'ticket 4711'"
+    policy = Policy(
+        "recover adopt payout",
+        Approval.TWO_ABOVE_LIMIT,
+        "an import",
+        uses=Resource.DATABASE | Resource.VAULT,
+        remark="with `--transfer`, also if the bank cannot compare accounts",
+    )
+    example = "--shop acme --withdrawal w-1 --seller s-1 --why 'ticket 4711'"
     button = "import the payout"
 
-    withdrawal: Annotated[fields.ExternalId, Option(help="The withdrawal's id.")]
+    withdrawal: Annotated[fields.ExternalId | None, Option(help="The withdrawal's id.")] = None
+    transfer: Annotated[
+        Annotated[str, AfterValidator(_read_transfer_id)] | None,
+        Option(metavar="ID", help="The transfer's id at the bank, if nobody knows the withdrawal's."),
+    ] = None
     seller: Annotated[fields.Seller, Option(help="The seller who was paid.")]
     destination: Annotated[
-        fields.ExternalId, Option(help="The id of the seller's bank account that was paid.")
-    ]
+        fields.ExternalId | None,
+        Option(
+            help="The id of the seller's account that was paid; needed if the bank cannot compare accounts."
+        ),
+    ] = None
+
+    # The seller's destinations that have the paid account; None if the bank cannot compare them.
+    _paid_destinations: Sequence[str] | None = None
+
+    def check(self) -> None:
+        if (self.withdrawal is None) == (self.transfer is None):
+            raise BadUsage("give either --withdrawal or --transfer")
 
     @property
     def payout_id(self) -> UUID:
-        return payout_id_of(self.shop, self.withdrawal)
+        return UUID(self.transfer) if self.withdrawal is None else payout_id_of(self.shop, self.withdrawal)
 
     def prepare(self, session: CommandSession) -> None:
-        self._fetch(session, end_to_end_id_of(self.payout_id), f"withdrawal {self.withdrawal}")
+        end_to_end_id = end_to_end_id_of(self.payout_id)
+        what = "a payout" if self.withdrawal is None else f"withdrawal {self.withdrawal}"
+        self._fetch(session, end_to_end_id, what)
+        self._paid_destinations = find_paid_destinations(session, end_to_end_id, (self.shop, self.seller))
 
     def required_approval(self, context: Context) -> str | None:
         if store.is_payout_imported(context.connection, self.payout_id):
             return None
+        # A withdrawal's id at least proves the shop. A transfer's id could be charged to anyone.
+        if self.transfer is not None and self._paid_destinations is None:
+            return "an import whose account the bank cannot compare"
         return self._above_limit(context, {self.seller: self._at_bank.amount_minor})
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         transfer = self._at_bank
         lost = payouts.LostPayout(
+            payout_id=self.payout_id,
             shop_id=self.shop,
-            withdrawal_id=self.withdrawal,
+            withdrawal_id=self._choose_withdrawal_id(context),
             event_id=transfer.end_to_end_id,
             seller_id=self.seller,
-            destination_id=self.destination,
+            destination_id=self._choose_destination(),
             amount_minor=transfer.amount_minor,
             currency=transfer.currency,
         )
@@ -357,9 +394,45 @@ class ImportPayout(_ImportTransfer):
         imported = payouts.adopt_payout(context.work, lost)
         if not imported.again:
             details = {"payout_id": self.payout_id, "seller": self.seller, "owed": imported.advanced_minor}
-            context.record("payout_adopted", f"{self.shop}/{self.withdrawal}", details | self._bank_details)
-        what = f"payout of {self.withdrawal} by seller {self.seller}"
+            context.record(
+                "payout_adopted", f"{self.shop}/{lost.withdrawal_id}", details | self._bank_details
+            )
+        what = f"payout of {lost.withdrawal_id} by seller {self.seller} to {lost.destination_id}"
         return self._result(what, again=imported.again, owed_minor=imported.advanced_minor)
+
+    def _choose_withdrawal_id(self, context: Context) -> str:
+        withdrawal_id = store.find_withdrawal_id(context.connection, self.payout_id) or self.withdrawal
+        if withdrawal_id is not None:
+            return withdrawal_id
+        if use := store.find_other_use(context.connection, self.payout_id):
+            raise CommandFailed(
+                f"transfer {self.transfer} is {use}, and no lost withdrawal: check --transfer"
+            )
+        context.require_finalized(Gate.RELEASE_0_14, "do not know a payout that has only its transfer's id")
+        return imported_withdrawal_id(self.payout_id)
+
+    def _choose_destination(self) -> str:
+        paid = self._paid_destinations
+        transfer_id = self._at_bank.end_to_end_id
+        if paid is None:
+            if self.destination is None:
+                raise CommandFailed(
+                    f"the bank cannot compare the account of transfer {transfer_id}: ask it which account it"
+                    " has paid, and give the seller's id for that as --destination"
+                )
+            return self.destination
+        if not paid:
+            raise CommandFailed(
+                f"seller {self.seller} of shop {self.shop} does not have the account that transfer"
+                f" {transfer_id} has paid. Search the connector's folder `kept` for that id, and ask the shop"
+                " whose account it is. If the restore has lost the account, the seller must add it again"
+            )
+        if self.destination not in {None, *paid}:
+            raise CommandFailed(
+                f"transfer {transfer_id} has paid destination {paid[0]}, not {self.destination}: correct"
+                " --destination"
+            )
+        return self.destination or paid[0]
 
 
 class ImportRefund(_ImportTransfer):

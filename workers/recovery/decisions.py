@@ -118,10 +118,8 @@ _REPUBLISH = (
     "have the shop publish the withdrawal or refund again, once its money is there; it will not be paid"
     " twice. If no shop does, run `holdfast recover import`. If operators made it, repeat their refund,"
     " resolution, return, retry or approval, or their shop payout with the same reference; a newly proposed"
-    " seller payout would"
-    " be paid twice. If nobody knows a payout's withdrawal id, cover its amount with `holdfast book funding`,"
-    " charge it to its seller once with `holdfast clawback add`, and book its debit with `holdfast book"
-    " write-off`. It is listed until then: after the clawback, do not import it"
+    " seller payout would be paid twice. If nobody knows a payout's withdrawal id, import it with this id as"
+    " --transfer"
 )
 _BOOK_REJECTED = (
     "it was republished too early or too late, and its rejection is final. For a payout, run"
@@ -145,10 +143,10 @@ _REPEAT = (
 )
 _CORRECT_BY_HAND = (
     "it cannot be repeated. For a transfer order, take what each seller has got too much with `holdfast"
-    " clawback add`. If the bank has paid the refund, book its debit with `holdfast book write-off`, and have"
-    " the shop repay you; otherwise the shop pays the buyer. For a card order, the provider's report deducts"
-    " the refund: name its sellers with `holdfast loss assign`, and freeze them until then. Then override"
-    " this finding"
+    " clawback add`. If the bank has paid the refund, book its debit with `holdfast book write-off` and"
+    " --no-payout, and have the shop repay you; otherwise the shop pays the buyer. For a card order, the"
+    " provider's report deducts the refund: name its sellers with `holdfast loss assign`, and freeze them"
+    " until then. Then override this finding"
 )
 _AWAIT_RELEASES = "its withdrawal waits for the seller's releases: keep all workers running, and look again"
 

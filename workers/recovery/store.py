@@ -167,6 +167,26 @@ def is_payout_imported(connection: Connection, payout_id: UUID) -> bool:
     return imported_at is not None
 
 
+def find_withdrawal_id(connection: Connection, payout_id: UUID) -> str | None:
+    """Return the id under which the database has a payout's withdrawal, in any state."""
+    query = select(withdrawals.c.withdrawal_id).where(withdrawals.c.payout_id == payout_id)
+    withdrawal_id: str | None = connection.scalar(query)
+    return withdrawal_id
+
+
+def find_other_use(connection: Connection, transfer_id: UUID) -> str | None:
+    """Return what has a transfer's id, other than a withdrawal, as in "a refund"; None if nothing has."""
+    query = text("""
+        SELECT 'a refund' FROM refunds WHERE refund_key = :id OR end_to_end_id = :hex
+        UNION ALL SELECT 'the return of a credit' FROM credit_returns WHERE end_to_end_id = :hex
+        UNION ALL SELECT 'a payout to a shop' FROM shop_payouts WHERE payout_id = :id
+        UNION ALL SELECT 'a payout that operators have proposed' FROM seller_payouts
+                  WHERE payout_id = :id AND state = 'proposed'
+    """)
+    use: str | None = connection.scalar(query, {"id": transfer_id, "hex": transfer_id.hex})
+    return use
+
+
 def is_pending_since_recovery(connection: Connection, payout_id: UUID) -> bool:
     """Return whether a pending withdrawal was requested before a data loss or a replay had ended."""
     return bool(

@@ -31,6 +31,7 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
+from workers.payout.ids import payout_id_of
 from workers.payout.withdrawals.commands import LostPayout, adopt_payout
 
 START = datetime(2025, 11, 3, 9, tzinfo=UTC)
@@ -334,6 +335,7 @@ def payouts_without_an_answer(market):
         adopt_payout(
             work,
             LostPayout(
+                payout_id=payout_id_of(shop.id, "w-lost"),
                 shop_id=shop.id,
                 withdrawal_id="w-lost",
                 event_id="e-lost",

@@ -16,7 +16,7 @@ from tests.integration.command_support.proven import ROLES, Staff, Team, approva
 from tests.integration.command_support.terminal import Logins, Terminal
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
-from workers.recovery import restore_reconciliation
+from workers.recovery import paid_accounts, restore_reconciliation
 
 
 @pytest.fixture
@@ -85,6 +85,7 @@ def bank(monkeypatch: pytest.MonkeyPatch) -> ListingBank:
     bank = ListingBank()
     monkeypatch.setenv("HOLDFAST_BANK_URL", "http://127.0.0.1:9")
     monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: bank)
+    monkeypatch.setattr(paid_accounts, "HttpBank", lambda *_given, **_named: bank)
     return bank
 
 

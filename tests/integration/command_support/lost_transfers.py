@@ -30,6 +30,9 @@ class ListingBank(UnreliableBank):
         ]
         return [entry for entry in listed if entry.position > position][:limit]
 
+    def match_payee(self, _end_to_end_id: str, _accounts: list[str]) -> None:
+        """This bank cannot compare accounts."""
+
     def close(self) -> None:
         """There is no connection to close."""
 

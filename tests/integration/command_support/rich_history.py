@@ -49,6 +49,7 @@ from workers.escrow.carry_over.commands import CarryOverBalances
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import RepayDebt, SplitCredit
 from workers.payment.statement_entries.store import close_statements
+from workers.payout.ids import payout_id_of
 from workers.payout.refunds.commands import send_credit_back
 from workers.payout.sellers.commands import freeze_seller, unfreeze_seller
 from workers.payout.transfers.commands import BorneBy, book_difference
@@ -327,6 +328,7 @@ def _payouts_lost_in_restore(engine: Engine, shop: str) -> None:
     for withdrawal in ("kept", "came back"):
         seller = harness.a_seller(platform, available=1_000)
         lost = LostPayout(
+            payout_id=payout_id_of(shop, withdrawal),
             shop_id=shop,
             withdrawal_id=withdrawal,
             event_id="e",

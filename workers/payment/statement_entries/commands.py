@@ -19,7 +19,7 @@ from accounting.reconciliation.manual_refund_store import find_refund_fits
 from workers.payment.statement_entries import splitting, suspense
 from workers.payment.statement_entries.part_store import Part
 from workers.payment.statement_entries.suspense import Assigned, BookedAs
-from workers.payment.statement_entries.suspense_store import find_order_sellers
+from workers.payment.statement_entries.suspense_store import find_order_sellers, find_unknown_transfer
 from workers.payout.refunds.commands import send_credit_back
 from workers.payout.transfers.commands import BorneBy, book_difference
 
@@ -436,11 +436,15 @@ class _BookEntry(_EntryCommand):
         )
         return [(WARNING, warning)]
 
+    def _check_entry(self, connection: Connection) -> None:
+        """Raise `CommandFailed` if the entry, which is locked, may not be booked in this category."""
+
     def execute(self, context: Context) -> Result:
         category = self.category
         booked = suspense.book_entry(context.work, bank_id=self.bank, statement_line=self.line, as_=category)
         details = {"as": category.value, "amount": booked.amount_minor, "currency": booked.currency}
         if not booked.again:
+            self._check_entry(context.connection)
             context.record("line_booked", self.subject, details | {"line_id": booked.line_id})
         amount = money(booked.amount_minor, booked.currency)
         way = "received" if booked.is_credit else "paid"
@@ -478,13 +482,41 @@ class BookInterest(_BookEntry):
 
 
 class WriteOffEntry(_BookEntry):
-    """Write off an unmatched statement entry as your own loss or income. Needs two operators."""
+    """
+    Write off an unmatched statement entry as your own loss or income. Needs two operators.
+
+    It refuses the debit of an unknown transfer, which may be a payout that a restore has lost.
+    """
 
     policy = _booking("write-off")
     example = "house 6b50d878-0000000003 --why 'ticket 4711'"
     button = "write the entry off"
-    form = Form("Write off an entry")
+    form = Form("Write off an entry", labels={"no_payout": "It is no payout to a seller"})
     category = BookedAs.WRITE_OFF
+
+    no_payout: Annotated[
+        bool, Option("--no-payout", help="The bank has confirmed that this unknown transfer paid no seller.")
+    ] = False
+
+    def facts(self, connection: Connection) -> Facts:
+        facts = super().facts(connection)
+        if transfer_id := find_unknown_transfer(connection, self.bank, self.line):
+            warning = (
+                f"This debit names the unknown transfer {transfer_id}. If that paid a seller, a write-off"
+                " lets them withdraw the same money again."
+            )
+            facts.append((WARNING, warning))
+        return facts
+
+    def _check_entry(self, connection: Connection) -> None:
+        transfer_id = find_unknown_transfer(connection, self.bank, self.line)
+        if transfer_id is not None and not self.no_payout:
+            raise CommandFailed(
+                f"entry {self.line} is the debit of the unknown transfer {transfer_id}. If that is a lost"
+                " payout, its seller could withdraw the same money again: book it with `holdfast recover"
+                f" import payout --transfer {transfer_id}`. If the bank confirms that it paid no seller, add"
+                " --no-payout"
+            )
 
 
 class BookFunding(_BookEntry):

@@ -192,6 +192,29 @@ def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> Sto
     return found
 
 
+def find_unknown_transfer(connection: Connection, bank_id: str, statement_line: str) -> str | None:
+    """
+    Return a debit's end-to-end id if it has our form, and no refund or reserved payout has it.
+
+    A reversal quotes the id that the buyer's bank has chosen.
+    """
+    query = text("""
+        WITH debit AS MATERIALIZED (
+            SELECT lower(end_to_end_id) AS id FROM bank_debits
+            WHERE (bank_id, statement_line) = (:bank, :line) AND end_to_end_id ~* '^[0-9a-f]{32}$'
+              AND kind IS DISTINCT FROM 'reversal'
+        )
+        SELECT id FROM debit
+        WHERE NOT EXISTS (SELECT FROM transfers WHERE end_to_end_id = id)
+          AND NOT EXISTS (SELECT FROM withdrawals WHERE payout_id = CAST(id AS uuid) AND reserved_at IS NOT NULL)
+          AND NOT EXISTS (SELECT FROM refunds WHERE refund_key = CAST(id AS uuid))
+          AND NOT EXISTS (SELECT FROM refunds WHERE end_to_end_id = id)
+          AND NOT EXISTS (SELECT FROM credit_returns WHERE end_to_end_id = id)
+    """)
+    end_to_end_id: str | None = connection.scalar(query, {"bank": bank_id, "line": statement_line})
+    return end_to_end_id
+
+
 def find_owner(connection: Connection, credit_id: UUID) -> ShopId | None:
     """Return the shop that a credit's account or reference identifies, if any."""
     owner: ShopId | None = connection.execute(

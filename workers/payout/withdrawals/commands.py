@@ -364,6 +364,7 @@ def _find_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
 class LostPayout:
     """A payout lost in a restore, as the operator and the bank report it; minor units."""
 
+    payout_id: UUID
     shop_id: ShopId
     withdrawal_id: str
     event_id: str
@@ -371,10 +372,6 @@ class LostPayout:
     destination_id: str
     amount_minor: int
     currency: str
-
-    @property
-    def payout_id(self) -> UUID:
-        return payout_id_of(self.shop_id, self.withdrawal_id)
 
     @property
     def key(self) -> SellerCurrency:
@@ -420,7 +417,7 @@ def adopt_payout(work: UnitOfWork, lost: LostPayout) -> ImportedPayout:
             f"withdrawal {lost.withdrawal_id} already exists and is {known.state}: the workers will process"
             " it"
         )
-    withdrawal = store.Withdrawal(payout_id=lost.payout_id, **asdict(lost))
+    withdrawal = store.Withdrawal(**asdict(lost))
     store.write_imported(work.connection, withdrawal, was_rejected=known is not None, now=work.now)
     transfer_store.insert_transfers(
         work.connection, [(lost.payout_id, end_to_end_id)], now=work.now, state=TransferState.UNKNOWN
@@ -447,12 +444,18 @@ def _lock_known(work: UnitOfWork, lost: LostPayout) -> store.StoredWithdrawal | 
     known = store.lock_withdrawal(work.connection, lost.payout_id)
     if known is None:
         return None
-    requested = (lost.seller_id, lost.destination_id, lost.amount_minor, lost.currency)
-    if (known.seller_id, known.destination_id, known.amount_minor, known.currency) != requested:
+    requested = (lost.shop_id, lost.seller_id, lost.destination_id, lost.amount_minor, lost.currency)
+    if (
+        known.shop_id,
+        known.seller_id,
+        known.destination_id,
+        known.amount_minor,
+        known.currency,
+    ) != requested:
         raise CannotImport(
-            f"withdrawal {lost.withdrawal_id} already exists with different details:"
-            f" {money(known.amount_minor, known.currency)} of seller {known.seller_id}"
-            f" to {known.destination_id}"
+            f"withdrawal {known.withdrawal_id} already exists with different details:"
+            f" {money(known.amount_minor, known.currency)} of seller {known.seller_id} of shop"
+            f" {known.shop_id} to {known.destination_id}"
         )
     return known
 

@@ -10,6 +10,7 @@ from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.sealed import Opener
+from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from ledger.ids import SellerId, derive_id
@@ -220,24 +221,35 @@ def _decide_requests(
 
 
 def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None:
-    """Answer requests whose withdrawal id exists: the same content again, and other content as a conflict."""
+    """
+    Answer requests whose withdrawal exists: the same content again, and other content as a conflict.
+
+    One that operators have imported by its transfer's id has another withdrawal id, which the answer names.
+    """
     if not duplicates:
         return
-    stored_hashes = store.find_contents(
-        work.connection, ((request.row.shop_id, request.row.withdrawal_id) for request in duplicates)
-    )
+    rows = [request.row for request in duplicates]
+    stored_hashes = store.find_contents(work.connection, ((row.shop_id, row.withdrawal_id) for row in rows))
+    unnamed = [row.payout_id for row in rows if (row.shop_id, row.withdrawal_id) not in stored_hashes]
+    imported = store.find_imported(work.connection, unnamed)
     conflicts: list[InboundEvent] = []
     for request in duplicates:
         event = request.event
         row = request.row
-        if stored_hashes[row.shop_id, row.withdrawal_id] == row.content_hash:
-            answer_id = _withdrawal_answer(event)
-            work.answer_again(
-                [*other_event_ids(answer_id), answer_id], shop_id=event.shop_id, event_id=event.envelope.id
-            )
+        if stored_hashes.get((row.shop_id, row.withdrawal_id)) == row.content_hash:
+            _answer_again(work, event, _withdrawal_answer(event))
+        elif row.payout_id in imported and imported[row.payout_id].is_repeated_by(row):
+            answer_id = withdrawal_answer_id(row.shop_id, imported[row.payout_id].withdrawal_id)
+            change_answers(work.connection, {event.key: answer_id})
+            _answer_again(work, event, answer_id)
         else:
             conflicts.append(event)
     refuse_conflicts(work, conflicts, _withdrawal_rejection, _find_known)
+
+
+def _answer_again(work: UnitOfWork, event: InboundEvent, answer_id: UUID) -> None:
+    answer_ids = [*other_event_ids(answer_id), answer_id]
+    work.answer_again(answer_ids, shop_id=event.shop_id, event_id=event.envelope.id)
 
 
 def _seller_key(event: InboundEvent) -> SellerKey:

@@ -1,7 +1,7 @@
 """SQL for withdrawals, their reviews, and operators' payouts to the sellers of a closing shop."""
 
-from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass, fields
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import asdict, dataclass, fields, replace
 from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple
 from uuid import UUID
@@ -114,6 +114,11 @@ class Withdrawal:
             schedule_id=self.schedule_id,
         ).content_hash()
 
+    def is_repeated_by(self, request: NewWithdrawal) -> bool:
+        """Whether a request has the same shop and content, apart from its withdrawal id."""
+        renamed = replace(self, withdrawal_id=request.withdrawal_id)
+        return self.shop_id == request.shop_id and renamed.content_hash() == request.content_hash
+
 
 _WITHDRAWAL_COLUMNS: Final = tuple(field.name for field in fields(Withdrawal))
 
@@ -150,6 +155,16 @@ def find_contents(connection: Connection, keys: Iterable[_WithdrawalKey]) -> dic
             {"shops": [shop for shop, _ in ordered], "ids": [id_ for _, id_ in ordered]},
         )
     }
+
+
+def find_imported(connection: Connection, payout_ids: Collection[UUID]) -> dict[UUID, Withdrawal]:
+    """Return those of the payouts that operators have imported, by payout id."""
+    if not payout_ids:
+        return {}
+    query = select(*withdrawals.c[_WITHDRAWAL_COLUMNS]).where(
+        withdrawals.c.payout_id.in_(payout_ids), withdrawals.c.adopted_at.is_not(None)
+    )
+    return {row.payout_id: _withdrawal_of(row) for row in connection.execute(query)}
 
 
 def find_request(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> StoredRequest | None:
@@ -518,6 +533,8 @@ def count_in_review(connection: Connection) -> tuple[int, datetime | None]:
 
 class StoredWithdrawal(NamedTuple):
     payout_id: UUID
+    shop_id: ShopId
+    withdrawal_id: str
     event_id: str
     seller_id: SellerId
     destination_id: str

@@ -12,7 +12,7 @@ from tests.integration.command_support.lost_transfers import ListingBank
 from tests.integration.holdfast.approvals.cases import CASES, RUNNING, World
 from tests.integration.holdfast.console.office import text_of
 from tests.workflow_support.dual_control import RETIRED, two_operator_commands
-from workers.recovery import restore_reconciliation
+from workers.recovery import paid_accounts, restore_reconciliation
 
 WHY = ("--why", "ticket 1")
 # The action by which each command's effect is logged.
@@ -120,6 +120,7 @@ def test_command_executes_only_with_a_valid_proposal_and_a_second_operator(
     ben = staff.ben
     bank = ListingBank()
     monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: bank)
+    monkeypatch.setattr(paid_accounts, "HttpBank", lambda *_given, **_named: bank)
 
     def a_case():
         harness.execute("UPDATE deployment SET production = true; DELETE FROM bounds")

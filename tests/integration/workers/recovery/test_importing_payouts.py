@@ -1,6 +1,7 @@
 """Import a payout that the bank made, the database lost, and nobody resends."""
 
 from dataclasses import dataclass
+from uuid import UUID
 
 import pytest
 
@@ -273,6 +274,7 @@ def test_large_import_needs_an_approver(cli: Holdfast, bank: ListingBank, lost: 
 
 def test_concurrent_imports_book_once(cli: Holdfast, lost: LostPayout) -> None:
     payout = payout_adoptions.LostPayout(
+        payout_id=UUID(lost.end_to_end_id),
         shop_id=lost.platform.shop,
         withdrawal_id=lost.withdrawal,
         event_id=lost.end_to_end_id,

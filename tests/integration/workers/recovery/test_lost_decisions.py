@@ -167,7 +167,7 @@ def test_payouts_stay_stopped_if_the_money_of_a_lost_refund_is_released(cli, res
     clawback = ("--shop", shop.id, "--seller", "s-1", "--order", restored.order["order_id"])
     assert restored.run("clawback", "add", *clawback, "--amount", "20.00 CNY", *BY_TWO).exit_code == 0
     debit = shop.entry(-20_00, end_to_end_id=restored.transfer_id, kind="transfer")
-    assert restored.run("book", "write-off", "sim", debit, *BY_TWO).exit_code == 0
+    assert restored.run("book", "write-off", "sim", debit, "--no-payout", *BY_TWO).exit_code == 0
     assert restored.findings() == ["decision_overtaken"]
     refused = restored.run("recover", "resume", *BY_TWO)
     assert "--override decision_overtaken=1" in refused.err

@@ -131,7 +131,7 @@ def test_a_transfer_whose_debit_is_written_off_cannot_be_imported(cli, make_harn
     id_, command = lose(harness, bank, harness.a_shop())
     debit = debit_data(order_data(), amount=4_000, end_to_end_id=id_, kind="transfer")
     harness.send_bank_events(bank_debited(debit))
-    assert cli("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
+    assert cli("book", "write-off", "sim", debit["statement_line"], "--no-payout", *BY_TWO).exit_code == 0
     postings = harness.value("SELECT count(*) FROM postings")
     refused = cli(*command, *BY_TWO)
     assert refused.exit_code == 1

@@ -1,4 +1,4 @@
-"""Sellers' bank accounts that operators have refused, or that sellers share."""
+"""Sellers' bank accounts in the clear: their numbers, and those that are refused or shared."""
 
 import json
 from collections import defaultdict
@@ -9,6 +9,7 @@ from sqlalchemy import Connection
 from infra.crypto.destinations import destination_context
 from infra.crypto.encryption import Vault
 from ledger.ids import SellerId, ShopId
+from workers.business_keys import SellerKey
 from workers.payout.identity.destinations import store
 from workers.payout.identity.destinations.decisions import AccountNumber, normalise_number
 from workers.payout.identity.destinations.store import DestinationKey
@@ -58,6 +59,16 @@ def find_shared_accounts(
     for seller, destination, encrypted in similar:
         by_number[_read_number(vault, (shop_id, seller, destination), encrypted)].add((seller, destination))
     return [group for group in by_number.values() if len({seller for seller, _ in group}) > 1]
+
+
+def read_account_numbers(connection: Connection, vault: Vault, seller: SellerKey) -> dict[str, str]:
+    """Return the IBAN or account number of each destination that is not erased; removed ones come last."""
+    numbers = {}
+    for row in store.list_encrypted(connection, *seller):
+        context = destination_context(*seller, row.destination_id)
+        details = json.loads(vault.decrypt(row.details_encrypted, context))
+        numbers[row.destination_id] = details.get("iban") or details["account_number"]
+    return numbers
 
 
 def _read_number(vault: Vault, key: DestinationKey, encrypted: bytes) -> AccountNumber:

@@ -149,6 +149,19 @@ def find_with_refused(connection: Connection, key: DestinationKey) -> list[Encry
     return [EncryptedDestination(**row._asdict()) for row in rows]
 
 
+def list_encrypted(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId
+) -> list[EncryptedDestination]:
+    """Return a seller's destinations that no erasure has overwritten; removed ones come last."""
+    query = (
+        select(*destinations.c[EncryptedDestination._fields])
+        .filter_by(shop_id=shop_id, seller_id=seller_id)
+        .where(destinations.c.details_encrypted != b"")
+        .order_by(destinations.c.removed_at.desc().nulls_first(), destinations.c.added_at)
+    )
+    return [EncryptedDestination(**row._asdict()) for row in connection.execute(query)]
+
+
 def find_with_same_masks(
     connection: Connection, shop_id: ShopId, given: Collection[tuple[SellerId, str]], *, by_ending: bool
 ) -> list[tuple[SellerId, str, bytes]]:

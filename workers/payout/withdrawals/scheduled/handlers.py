@@ -24,7 +24,7 @@ from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import defer_runs
 from workers.payout.identity.destinations import store as seller_store
 from workers.payout.identity.passwords import store as password_store
-from workers.payout.ids import other_event_ids, withdrawal_answer_id
+from workers.payout.ids import other_event_ids, payout_id_of, withdrawal_answer_id
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import (
@@ -109,9 +109,10 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     booked = withdrawal_store.find_contents(
         connection, ((event.shop_id, event.data_as(WithdrawalRequested).withdrawal_id) for event in events)
     )
+    imported = withdrawal_store.find_imported(connection, list(map(_payout_id, events)))
     rows: list[withdrawal_store.NewWithdrawal] = []
     advanced: dict[ScheduleKey, tuple[UUID, date]] = {}
-    refusals: dict[tuple[str, str], UUID | None] = {}
+    answers: dict[tuple[str, str], UUID | None] = {}
     for event in events:
         schedule = schedules.get(_key(event))
         row = new_withdrawal(work, event, event.data_as(WithdrawalRequested))
@@ -120,16 +121,21 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
             due = DISABLED if event.sender_id in active else _SUSPENDED
         # Sent again under another event id, or imported by operators: the first answer stands.
         is_booked = (row.shop_id, row.withdrawal_id) in booked
+        if not is_booked and row.payout_id in imported:
+            # Operators have imported it by its transfer's id, under another withdrawal id.
+            first = imported[row.payout_id]
+            answers[event.key] = withdrawal_answer_id(first.shop_id, first.withdrawal_id)
+            is_booked = True
         if isinstance(due, Refused):
             if not is_booked:
-                refusals[event.key] = invalid_id(event)
+                answers[event.key] = invalid_id(event)
                 refuse(work, event, invalid_id(event), due.reason, due.detail, rejection=_rejection)
             continue
         recurrence = schedules[_key(event)].recurrence
         advanced[_key(event)] = (row.payout_id, recurrence.first_from(due + timedelta(days=1)))
         if not is_booked:
             rows.append(row)
-    change_answers(connection, refusals)
+    change_answers(connection, answers)
     store.advance(connection, advanced)
     written = withdrawal_store.insert_withdrawals(connection, rows)
     work.command_for_each(PAYOUT_BANK, sorted(written), lambda ids: DecideScheduledPayouts(payout_ids=ids))
@@ -185,6 +191,10 @@ def _decide(work: UnitOfWork, keys: Mapping[UUID, ScheduleKey], requests: Withdr
 def _key(event: InboundEvent) -> ScheduleKey:
     run = event.data_as(WithdrawalRequested)
     return ScheduleKey(event.shop_id, SellerId(run.seller_id), run.schedule_id or "")
+
+
+def _payout_id(event: InboundEvent) -> UUID:
+    return payout_id_of(event.shop_id, event.data_as(WithdrawalRequested).withdrawal_id)
 
 
 def _answer_id(event: InboundEvent) -> UUID:

@@ -214,7 +214,7 @@ def test_unknown_debit_with_our_payment_id_stays_reported_after_a_write_off(mark
     record_loss(market, Proof.BANK_LIST)
     market.end_day(debit(20_000, end_to_end_id=quoted_id))
     [finding] = find_debits(market)
-    market.succeed("book", "write-off", "haus", finding["subject"])
+    market.succeed("book", "write-off", "haus", finding["subject"], "--no-payout")
     assert find_debits(market) == [finding]
 
 

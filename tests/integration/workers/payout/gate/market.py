@@ -1,16 +1,13 @@
 """A shop with one outgoing transfer of each kind, paid through the ISO 20022 connector."""
 
-import asyncio
 import json
 from dataclasses import replace
 
-import httpx
 from pydantic import SecretStr
 
 from accounting.actions.fields import InputFile
 from accounting.audit.run import CHECKS
 from banks.iso20022.formats.pain001 import read_payment_file
-from banks.iso20022.server import create_app
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
@@ -25,9 +22,9 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import ENCRYPTION_KEY
+from tests.workflow_support.iso_connector import http_bank
 from workers.payment.statement_entries import handlers as payment
 from workers.payment.statement_entries.commands import CombineCredits, ReturnCredit
-from workers.payout.bank import HttpBank
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.sellers.commands import AddShopDestination
@@ -74,18 +71,7 @@ class Market:
 
     def connect(self):
         """Let the workers call the connector's HTTP interface, in this process."""
-        bank = HttpBank("http://127.0.0.1", timeout_s=5)
-        bank.close()
-        transport = httpx.ASGITransport(create_app(self.connector.book, None))
-
-        async def serve(request):
-            response = await transport.handle_async_request(request)
-            return httpx.Response(response.status_code, stream=httpx.ByteStream(await response.aread()))
-
-        bank._client = httpx.Client(
-            base_url="http://127.0.0.1",
-            transport=httpx.MockTransport(lambda request: asyncio.run(serve(request))),
-        )
+        bank = http_bank(self.connector)
         self.harness.transfer_tools = replace(self.harness.transfer_tools, bank=bank, arrival_seconds=0)
 
     def restart_connector(self):
