@@ -1062,7 +1062,9 @@ CREATE TABLE connector.payee_mismatches (
     message_id text NOT NULL,
     file text NOT NULL,
     found_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    reviewed_at timestamp with time zone
+    reviewed_at timestamp with time zone,
+    is_other_iban boolean DEFAULT false NOT NULL,
+    paused_at timestamp with time zone
 );
 
 CREATE TABLE connector.payer_requests (
@@ -4245,6 +4247,8 @@ CREATE INDEX lines_untold_idx ON connector.lines USING btree (seq) WHERE (told_a
 CREATE INDEX open_batches_breakdown_idx ON connector.open_batches USING btree (breakdown_id);
 
 CREATE INDEX open_batches_reference_idx ON connector.open_batches USING btree (servicer_reference);
+
+CREATE INDEX payee_mismatches_due_idx ON connector.payee_mismatches USING btree (found_at) WHERE (is_other_iban AND (paused_at IS NULL));
 
 CREATE INDEX payment_files_created_idx ON connector.payment_files USING btree (created_at);
 

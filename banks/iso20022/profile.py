@@ -243,8 +243,8 @@ class Payments(_Part):
     cut_off: TimeOfDay = time(15)
     # Business days from the bank's receipt of a file of `service_level` to its execution: 2 for Bacs.
     lead_days: Annotated[NonNegativeInt, Field(le=10, strict=True)] = 0
-    # With `bank.by_hand` the default is false: see `Profile`.
-    batch_booking: bool = True
+    # By default only a file outside SEPA asks for one debit, and none with `bank.by_hand`: see `Profile`.
+    batch_booking: bool | None = None
     instant: bool = False
     # Any other level than SEPA applies to every payment.
     service_level: Annotated[str, Field(pattern=r"^[A-Z]{4}$")] | None = "SEPA"
@@ -418,7 +418,7 @@ class Profile(_Part):
     def _ask_for_single_debits_by_hand(cls, payments: Payments, info: ValidationInfo) -> Payments:
         """An operator can edit a file before its upload, and one debit for the file would hide that."""
         bank = info.data.get("bank")
-        if bank and bank.by_hand and "batch_booking" not in payments.model_fields_set:
+        if bank and bank.by_hand and payments.batch_booking is None:
             return payments.model_copy(update={"batch_booking": False})
         return payments
 

@@ -45,7 +45,7 @@ _INCONCLUSIVE_STATUSES = frozenset(
         HTTPStatus.TOO_MANY_REQUESTS,
     }
 )
-# What a bank answers to a request that it does not implement. One that lists its routes may forbid all others.
+# What a bank answers to a request that it does not implement. Its proxy may forbid unknown routes.
 _NOT_OFFERED = frozenset(
     {HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED}
 )

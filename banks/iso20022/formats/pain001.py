@@ -152,7 +152,7 @@ class _Writer:
         party = self.text(terms.initiating_party, MAX_NAME)
         yield f"<InitgPty><Nm>{party}</Nm>{customer}</InitgPty></GrpHdr>\n"
         yield f"<PmtInf><PmtInfId>{file.message_id}</PmtInfId><PmtMtd>TRF</PmtMtd>"
-        yield f"<BtchBookg>{str(terms.batch_booking and not file.instant).lower()}</BtchBookg>{totals}"
+        yield f"<BtchBookg>{str(self._asks_for_one_debit()).lower()}</BtchBookg>{totals}"
         yield self._service()
         yield f"<ReqdExctnDt>{day if self._is_version_3 else f'<Dt>{day}</Dt>'}</ReqdExctnDt>"
         debtor = self._party(file.account.holder, terms.address if _needs_our_address(file) else None)
@@ -162,6 +162,17 @@ class _Writer:
         yield "<ChrgBr>SLEV</ChrgBr>\n" if file.service_level == SEPA else "<ChrgBr>SHAR</ChrgBr>\n"
         yield from map(self._payment, file.payments)
         yield "</PmtInf></CstmrCdtTrfInitn></Document>\n"
+
+    def _asks_for_one_debit(self) -> bool:
+        """Only single debits show an edited account, but schemes other than SEPA shorten their ids."""
+        file = self._file
+        if file.instant:
+            return False
+        if self._terms.batch_booking is not None:
+            return self._terms.batch_booking
+        # Banks send euros without a service level by SEPA.
+        is_sepa = file.service_level == SEPA or (not file.service_level and file.account.currency == "EUR")
+        return not is_sepa
 
     def _service(self) -> str:
         level = self._file.service_level

@@ -15,6 +15,7 @@ from sqlalchemy import Connection, Engine
 
 from banks.iso20022.formats.pain001 import read_payment_file, with_execution_day
 from banks.iso20022.payments import gate_store, request_store, upload_store
+from banks.iso20022.payments.diverted_payments import pause_for_diverted_payments
 from banks.iso20022.payments.fitting_debits import find_debit_since_resend
 from banks.iso20022.payments.out_folder import File, WaitingFiles
 from banks.iso20022.payments.request_store import FileRequest
@@ -77,6 +78,7 @@ class Uploader:
         uploads = [(file, self._reconcile(file)) for file in files]
         self._out.update(epoch)
         pause_for_unsent_debits(self._engine)
+        pause_for_diverted_payments(self._engine)
         return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
 
     def _recall_resolutions(self, connection: Connection) -> None:

@@ -1,5 +1,6 @@
 """Compares the account that a payment's debit names with the one in its payment file."""
 
+import json
 from collections import defaultdict
 from collections.abc import Mapping
 from functools import lru_cache
@@ -8,10 +9,9 @@ from pathlib import Path
 import structlog
 from sqlalchemy import Connection, text
 
-from banks.ibans import is_other_account
+from banks.ibans import is_iban, is_other_account
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import read_payment_file
-from banks.iso20022.payments import store
 from banks.iso20022.transport.kept_files import payment_file_path
 from infra.postgres.lookups import lookup_sql
 
@@ -21,6 +21,16 @@ _CACHED_FILES = 8
 _FILES = lookup_sql(
     "connector.transfers", "end_to_end_id, message_id", {"end_to_end_id": "CAST(:ids AS text[])"}
 )
+
+# A statement may show the IBAN of which a notification had only a part. A finished review stands.
+_RECORD = """
+    INSERT INTO connector.payee_mismatches AS stored (end_to_end_id, message_id, file, is_other_iban)
+    SELECT end_to_end_id, message_id, file, is_other_iban
+    FROM json_populate_recordset(NULL::connector.payee_mismatches, CAST(:rows AS json))
+    ON CONFLICT (end_to_end_id) DO UPDATE SET is_other_iban = true, file = excluded.file
+    WHERE excluded.is_other_iban AND NOT stored.is_other_iban AND stored.reviewed_at IS NULL
+    RETURNING end_to_end_id
+"""
 
 
 def find_mismatches(connection: Connection, file: str) -> list[str]:
@@ -45,14 +55,22 @@ class PayeeChecker:
             by_file[row.message_id].append(row.end_to_end_id)
         mismatches = []
         for message_id, end_to_end_ids in by_file.items():
-            sent = self._sent_accounts(message_id)
-            mismatches += [
-                {"end_to_end_id": end_to_end_id, "message_id": message_id, "file": self._file}
-                for end_to_end_id in end_to_end_ids
-                if is_other_account(debited_accounts[end_to_end_id], sent.get(end_to_end_id, ""))
-            ]
-        new = store.insert_rows(connection, "payee_mismatches", mismatches, returning="end_to_end_id")
-        for end_to_end_id in new:
+            sent_accounts = self._sent_accounts(message_id)
+            for end_to_end_id in end_to_end_ids:
+                debited = debited_accounts[end_to_end_id]
+                sent = sent_accounts.get(end_to_end_id, "")
+                if is_other_account(debited, sent):
+                    mismatches.append(
+                        {
+                            "end_to_end_id": end_to_end_id,
+                            "message_id": message_id,
+                            "file": self._file,
+                            "is_other_iban": is_iban(debited) and is_iban(sent),
+                        }
+                    )
+        if not mismatches:
+            return
+        for end_to_end_id in connection.scalars(text(_RECORD), {"rows": json.dumps(mismatches)}):
             log.error("debit_names_another_account", end_to_end_id=end_to_end_id, file=self._file)
 
     def _read_sent_accounts(self, message_id: str) -> dict[str, str]:

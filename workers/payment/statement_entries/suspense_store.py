@@ -206,7 +206,8 @@ def find_unknown_transfer(connection: Connection, bank_id: str, statement_line: 
         )
         SELECT id FROM debit
         WHERE NOT EXISTS (SELECT FROM transfers WHERE end_to_end_id = id)
-          AND NOT EXISTS (SELECT FROM withdrawals WHERE payout_id = CAST(id AS uuid) AND reserved_at IS NOT NULL)
+          AND NOT EXISTS (SELECT FROM withdrawals
+                          WHERE payout_id = CAST(id AS uuid) AND reserved_at IS NOT NULL)
           AND NOT EXISTS (SELECT FROM refunds WHERE refund_key = CAST(id AS uuid))
           AND NOT EXISTS (SELECT FROM refunds WHERE end_to_end_id = id)
           AND NOT EXISTS (SELECT FROM credit_returns WHERE end_to_end_id = id)

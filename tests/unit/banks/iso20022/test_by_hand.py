@@ -72,7 +72,7 @@ def test_by_hand_profile_with_a_contradicting_setting_is_refused(tmp_path, lines
 
 @pytest.mark.parametrize(
     ("by_hand", "setting", "is_one_debit"),
-    [("true", "", False), ("true", "batch_booking = true", True), ("false", "", True)],
+    [("true", "", False), ("true", "batch_booking = true", True), ("false", "", None)],
 )
 def test_by_hand_each_payment_gets_its_own_debit_by_default(tmp_path, by_hand, setting, is_one_debit):
     text = PROFILE_BY_HAND.replace("by_hand = true", f"by_hand = {by_hand}")

@@ -56,6 +56,24 @@ def written(request):
     return write
 
 
+@pytest.mark.parametrize(
+    ("service_level", "currency", "setting", "asked"),
+    [
+        ("SEPA", "EUR", None, "false"),
+        ("SEPA", "EUR", True, "true"),
+        ("", "EUR", None, "false"),
+        ("", "GBP", None, "true"),
+        ("NURG", "EUR", None, "true"),
+        ("NURG", "USD", False, "false"),
+    ],
+)
+def test_only_files_outside_sepa_ask_for_one_debit_by_default(service_level, currency, setting, asked):
+    account = ACCOUNT.model_copy(update={"currency": currency})
+    file = replace(FILE, service_level=service_level, account=account)
+    content = write_payment_file(file, TERMS.model_copy(update={"batch_booking": setting}))
+    assert f"<BtchBookg>{asked}</BtchBookg>" in content.decode()
+
+
 @pytest.mark.parametrize("instant", [False, True])
 @pytest.mark.parametrize(
     "terms",

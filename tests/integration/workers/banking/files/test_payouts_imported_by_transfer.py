@@ -14,7 +14,7 @@ PAYOUT = 20_000
 
 
 class LostPayout:
-    """The bank has paid it, and its debit is in suspense. Only the connector's folder `kept` explains that."""
+    """The bank has paid it, and its debit is in suspense. Only the folder `kept` explains that."""
 
     def __init__(self, market):
         self.market = market
