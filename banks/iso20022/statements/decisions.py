@@ -5,6 +5,7 @@ An entry's credit/debit indicator alone sets its sign; a flag such as 'reversal'
 that no rule explains is published as `other` for manual review, never as the reversal of a credit.
 """
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass, field
@@ -161,7 +162,7 @@ class Line(Struct, frozen=True):
     payer: Party = _NO_PARTY
     # Of a debit that Holdfast did not order.
     payee_account: str = ""
-    # Of a debit that settles a transfer: the account that the bank says it has paid.
+    # Of a debit with a transfer's id and amount: the account that the bank says it has paid.
     paid_account: str = ""
     # Of a debit that settles nothing: the payment file that it names.
     named_file: str = ""
@@ -224,6 +225,17 @@ def debited_ids(entry: Entry, account: str, rules: Rules) -> set[str]:
         return set()
     fields = {*named_files(replace(entry, details=ours)), *(detail.end_to_end_id for detail in ours)}
     return {debited_id for field_ in fields for debited_id in ids_in_field(field_)}
+
+
+def accounts_paid_by_batch(entry: Entry, account: str, known: Known, rules: Rules) -> dict[str, str]:
+    """
+    Return the accounts that the transactions of a batch debit name, by our transfers' ids.
+
+    Amounts are not compared, because an edited file needs to keep only its sum.
+    """
+    if entry.is_credit or max(entry.batch_size, len(entry.details)) <= 1:
+        return {}
+    return _Explanation(entry, account, known, rules).paid_accounts()
 
 
 def explain_breakdown(
@@ -556,15 +568,7 @@ class _Explanation(Struct, frozen=True):
 
     def _debit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
         if ours is not None:
-            sent = replace(
-                line,
-                kind=DebitKind.TRANSFER,
-                bank_reference="",
-                paid_account=self._paid_account(detail),
-                settles=ours.end_to_end_id,
-            )
-            # A second debit or a different amount stays `other`; do not guess.
-            return sent if line.amount_minor == ours.amount_minor and not ours.is_debited else line
+            return self._debit_of_transfer(detail, line, ours)
         if self._is_operating_account(detail.creditor.account):
             return replace(line, kind=DebitKind.OWN_TRANSFER, counter_account=detail.creditor.account)
         if cost := self._cost(detail):
@@ -572,6 +576,30 @@ class _Explanation(Struct, frozen=True):
         if self.entry.is_reversal or self._is_return(detail):
             return replace(line, kind=DebitKind.REVERSAL, takes_back=self._taken_back(line))
         return replace(line, payee_account=detail.creditor.account)
+
+    def _debit_of_transfer(self, detail: Detail, line: Line, ours: OurTransfer) -> Line:
+        """Settle a transfer. A different amount or a second debit stays `other`; do not guess."""
+        if line.amount_minor != ours.amount_minor:
+            return line
+        line = replace(line, paid_account=self._paid_account(detail))
+        if ours.is_debited:
+            return line
+        return replace(line, kind=DebitKind.TRANSFER, bank_reference="", settles=ours.end_to_end_id)
+
+    def paid_accounts(self) -> dict[str, str]:
+        transfers = self.known.transfers
+        ids = [as_ours(detail.end_to_end_id, transfers) for detail in self.entry.details]
+        occurrences = Counter(ids)
+        accounts = {}
+        for end_to_end_id, detail in zip(ids, self.entry.details, strict=True):
+            ours = transfers.get(end_to_end_id)
+            # Of two transactions with one id, either may be an unmarked charge for the other.
+            if ours is None or occurrences[end_to_end_id] > 1 or not self._is_about(ours):
+                continue
+            is_payment = not detail.is_credit and self.may_be_our_debit(detail) and not self._cost(detail)
+            if is_payment and (paid_account := self._paid_account(detail)):
+                accounts[end_to_end_id] = paid_account
+        return accounts
 
     def _paid_account(self, detail: Detail) -> str:
         # Some banks put the statement's own account into every party's field.

@@ -27,6 +27,7 @@ from banks.iso20022.statements.decisions import (
     Known,
     Line,
     Rules,
+    accounts_paid_by_batch,
     debited_ids,
     explain,
     explain_breakdown,
@@ -117,7 +118,7 @@ class LineWriter:
             references={entry.servicer_reference for entry in batches},
             message_ids={entry.breakdown_id for entry in batches},
         )
-        self._record_debited_ids(entry for entry, *_ in entries)
+        self._note_debits(entry for entry, *_ in entries)
         for entry, name, statement_id in entries:
             explained = explain(entry, self._number, self._known, self._rules)
             lines = {
@@ -150,7 +151,7 @@ class LineWriter:
         reading_store.keep_alive(self._connection)
         debits = [entry for entry in entries if not entry.is_credit]
         self._load(debits)
-        self._record_debited_ids(debits)
+        self._note_debits(debits)
         for entry in debits:
             lines = explain(entry, self._number, self._known, self._rules)
             self._settled |= {line.settles: None for line in lines if line.settles}
@@ -159,14 +160,16 @@ class LineWriter:
                 self._observer.note_settlement(entry, lines)
         self._flush()
 
-    def _record_debited_ids(self, entries: Iterable[Entry]) -> None:
+    def _note_debits(self, entries: Iterable[Entry]) -> None:
+        """Note the ids and accounts that debits name, whether or not they settle anything."""
         ids: set[str] = set()
         for entry in entries:
             ids |= debited_ids(entry, self._number, self._rules)
+            self._paid_accounts |= accounts_paid_by_batch(entry, self._number, self._known, self._rules)
         record_debited_ids(self._connection, ids, self._file)
 
     def _note_paid_accounts(self, lines: Iterable[Line]) -> None:
-        self._paid_accounts |= {line.settles: line.paid_account for line in lines if line.paid_account}
+        self._paid_accounts |= {line.end_to_end_id: line.paid_account for line in lines if line.paid_account}
 
     # --- breakdowns ---
 

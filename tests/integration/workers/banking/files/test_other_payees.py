@@ -64,6 +64,29 @@ def test_edited_file_stops_further_payouts_with_the_default_profile(market):
     assert market.payments(file)[0] in pause["reason"]
 
 
+@pytest.mark.parametrize("amounts", [("10.00", "20.00"), ("29.00", "1.00")], ids=["as sent", "edited"])
+def test_notification_after_the_batch_debit_shows_the_other_account(market, amounts):
+    file = market.withdraw(a=1_000, b=2_000)
+    market.run_client()
+    payments = market.payments(file)
+    day = market.end_day(debit(3_000, batch=file, servicer_reference="R-1"))
+    assert market.transfer_states(file) == ["settled", "settled"]
+    parts = list(zip(payments, amounts, strict=True))
+    details = {"code": ISSUED, "batch": file, "servicer_reference": "R-1", "day": day, "parts": parts}
+    notify(market, iso.Entry("30.00", "DBIT", payee=ACCOUNTS["s-b"], **details))
+    assert not is_next_payout_sent(market)
+    assert reviews(market) == [payments[0]]
+
+
+def test_single_notification_after_the_batch_debit_is_compared_but_a_charge_is_not(market, file):
+    [payment] = market.payments(file)
+    market.end_day(debit(1_000, batch=file))
+    notify(market, iso.Entry("0.20", "DBIT", payment, code=ISSUED, payee=STRANGERS))
+    assert reviews(market) == []
+    notify(market, iso.Entry("10.00", "DBIT", payment, code=ISSUED, payee=STRANGERS))
+    assert not is_next_payout_sent(market)
+
+
 def test_each_payment_pauses_once(market):
     file = market.withdraw(a=1_000, b=2_000)
     market.run_client()
