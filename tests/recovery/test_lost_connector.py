@@ -60,7 +60,9 @@ def test_after_a_lost_machine_each_seller_is_paid_once(site, kept, statement_com
     if shop == "repeats":
         site.shop.publish(*requests)
         site.wait(lambda: len(sql(system, "SELECT 1 FROM transfers")) == 2, "both are accepted again")
-    site.await_findings(payments_in_doubt=1)
+    # The copy already shows the payments that the shop has not repeated.
+    unknown = {"transfer_unknown_to_us": 2} if (kept, shop) == ("copy", "forgets") else {}
+    site.await_findings(payments_in_doubt=1, **unknown)
     assert "in doubt" in site.refuses(*RESUME)
     if kept == "backup":
         site.confirm_list()
