@@ -32,6 +32,11 @@ def lacks_money_sql(payment: str) -> str:
     return f"({is_unfunded_sql(payment)} OR {payment}.missing_minor > 0)"
 
 
+def awaits_division_sql(payment: str) -> str:
+    """Its partial chargeback has changed since it was last divided. What names no seller stays open."""
+    return f"{payment}.missing_minor - {payment}.shared_minor <> coalesce({payment}.undivided_minor, 0)"
+
+
 def credited_sql(payment: str) -> str:
     """The funded amount of the order: 70 for an order of 100 after a chargeback of 30."""
     credited = f"{payment}.amount_minor - {payment}.missing_minor"

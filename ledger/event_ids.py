@@ -74,6 +74,11 @@ def surplus_changed_id(cause_id: UUID, before_minor: int, after_minor: int) -> U
     return derive_id(f"order_surplus_changed:{before_minor}:{after_minor}", cause_id)
 
 
+def loss_unassigned_id(payment_id: UUID, number: int, amount_minor: int) -> UUID:
+    """Include the amount: a replay may book an order's events in another sequence, and report other ones."""
+    return derive_id(f"loss_unassigned:{number}:{amount_minor}", payment_id)
+
+
 def debt_incurred_id(posting_id: UUID) -> UUID:
     return derive_id("seller_debt_incurred", posting_id)
 

@@ -229,6 +229,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "order_id": "o-7",
     },
     "loss.accepted": {"loss_id": "dp_1", "order_id": "o-1", "event_id": "e-12", "change": "assigned"},
+    "loss.unassigned": {"order_id": "o-1", "amount": 4000, "currency": "EUR"},
     "loss.rejected": {
         "loss_id": "dp_1",
         "order_id": "o-1",

@@ -536,6 +536,20 @@ class LossAccepted(_Answer):
     change: Literal["assigned", "withdrawn"] | None = None
 
 
+class LossUnassigned(OutgoingData):
+    """`amount` of a cart's refunds and chargebacks names no seller, so the order's money waits; it can be 0.
+
+    It is a total, so the greatest `sequence` counts. Send the case's notice again with `shares`, or
+    `loss.assigned` if the loss has no notice.
+    """
+
+    TYPE: ClassVar[str] = "loss.unassigned"
+    order_id: str
+    amount: int
+    currency: str
+    sequence: int | None = None
+
+
 class LossRejected(_Answer):
     """Nothing is recorded, and the `loss_id` can be used again."""
 
@@ -783,6 +797,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         RefundSettled,
         RefundFailed,
         LossAccepted,
+        LossUnassigned,
         LossRejected,
         NoticeAccepted,
         NoticeRejected,

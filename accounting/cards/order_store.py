@@ -1,11 +1,11 @@
 """SQL that reads card orders: their applied lines, declared refunds and losses."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 from uuid import UUID
 
-from msgspec import convert
+from msgspec import convert, structs
 from sqlalchemy import Connection, Row, text
 
 from accounting.cards.orders import CardOrder, add_lines
@@ -19,10 +19,13 @@ from accounting.facts import (
 )
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from infra.postgres.arrays import uuid_array
+from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from ledger.cards.cases import Case
+from ledger.cards.division import decide_position, find_bearable
+from ledger.cards.matching import match_deductions
 from ledger.cards.outlook import Outlook
-from ledger.cards.totals import Position, Share, Totals, decide_position
+from ledger.cards.totals import Position, Share, Totals
 from ledger.ids import SellerId
 
 _IDS: Final = "CAST(:ids AS uuid[])"
@@ -36,20 +39,29 @@ APPLIED_TO_PAYMENT: Final = f"""
 """
 _REFUNDS_OF_PAYMENT: Final = f"""
     SELECT sum(part.amount_minor - part.cancelled_minor) AS accepted,
-           sum({reimbursed_sql("r", "part")}) AS reimbursed, sum({open_sql("r", "part")}) AS open
+           sum({reimbursed_sql("r", "part")}) AS reimbursed, sum({open_sql("r", "part")}) AS open,
+           sum(part.amount_minor - part.cancelled_minor - {reimbursed_sql("r", "part")})
+               FILTER (WHERE r.origin <> 'refund') AS resolved
     FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) {FENCE}) AS r
     CROSS JOIN LATERAL (SELECT * FROM refund_parts WHERE refund_key = r.refund_key {FENCE}) AS part
     WHERE p.cancelled_at IS NULL
 """
-# For each named seller: the split less refunds, and their part of each loss, as booked and as requested.
+# What the shop's requests and its resolutions have taken of the hold `h`.
+_DECLARED_OF_HOLD: Final = f"""
+    SELECT CAST(coalesce(sum(minor) FILTER (WHERE origin = 'refund'), 0) AS bigint) AS requested_minor,
+           CAST(coalesce(sum(minor) FILTER (WHERE origin <> 'refund'), 0) AS bigint) AS resolved_minor
+    FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (h.shop_id, h.order_id) {FENCE}) AS r
+    CROSS JOIN LATERAL (
+        SELECT amount_minor - cancelled_minor AS minor FROM refund_parts
+        WHERE (refund_key, hold_id) = (r.refund_key, h.hold_id) {FENCE}
+    ) AS part
+"""
+# For each named seller: the split, its refunds, and their part of each loss, as booked and as requested.
 _SHARES_OF_PAYMENT: Final = f"""
-    SELECT json_agg(json_build_array(h.seller_id, h.amount_minor, h.amount_minor - (
-               SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
-               FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-               WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
-           ), named.parts) ORDER BY h.seller_id)
+    SELECT json_agg(json_build_array(h.seller_id, h.amount_minor, declared.requested_minor,
+                                     declared.resolved_minor, named.parts) ORDER BY h.seller_id)
     FROM (
-        SELECT seller_id, json_agg(json_build_array(is_booked, kind, amount, until)) AS parts
+        SELECT seller_id, json_agg(json_build_array(is_booked, kind, amount)) AS parts
         FROM losses AS l
         CROSS JOIN LATERAL (VALUES
             (true, booked_as, CASE WHEN booked_as IS NOT NULL THEN shares END, booked_dispute_shares,
@@ -58,32 +70,33 @@ _SHARES_OF_PAYMENT: Final = f"""
              dispute_shares, card_case)
         ) AS version(is_booked, state, assigned, directed, reported)
         CROSS JOIN LATERAL (
-            SELECT seller_id, state AS kind, amount, NULL AS until
+            SELECT seller_id, state AS kind, amount
             FROM json_to_recordset(assigned) AS share(seller_id text, amount bigint)
             UNION ALL
             -- An assignment replaces the dispute with its id; once that is lost, only for the same seller.
-            SELECT seller_id, coalesce(nullif(kind, 'lost'), state, 'standing'), amount, until
-            FROM json_to_recordset(directed) AS share(seller_id text, kind text, amount bigint, until bigint)
+            SELECT seller_id, coalesce(nullif(kind, 'lost'), state, 'standing'), amount
+            FROM json_to_recordset(directed) AS share(seller_id text, kind text, amount bigint)
             WHERE assigned IS NULL OR kind = 'lost'
               AND seller_id NOT IN (SELECT json_array_elements(assigned) ->> 'seller_id')
             UNION ALL
-            SELECT part ->> 0, 'case', 0, NULL FROM jsonb_array_elements(reported -> 'shares') AS part
+            SELECT part ->> 0, 'case', 0 FROM jsonb_array_elements(reported -> 'shares') AS part
         ) AS share
         WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY seller_id
     ) AS named
     CROSS JOIN LATERAL (
         SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
     ) AS h
+    CROSS JOIN LATERAL ({_DECLARED_OF_HOLD}) AS declared
 """
-# Each case as booked and as requested, and its standing assignment. An assignment or a withdrawal with its id
-# removes its shares.
+# Each case as booked and as requested, its standing assignment, and whether all share it. An assignment or a
+# withdrawal with its id removes its shares.
 _CASES_OF_PAYMENT: Final = """
     SELECT json_agg(json_build_array(
                CASE WHEN booked_as = 'withdrawn' OR booked_as = 'standing' AND shares IS NOT NULL
                     THEN booked_card_case - 'shares' ELSE booked_card_case END,
                CASE WHEN withdrawn_at IS NOT NULL OR shares IS NOT NULL
                     THEN card_case - 'shares' ELSE card_case END,
-               CASE WHEN withdrawn_at IS NULL THEN shares END) ORDER BY loss_id)
+               CASE WHEN withdrawn_at IS NULL THEN shares END, is_shared) ORDER BY loss_id)
     FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND card_case IS NOT NULL
 """
 _ORDERS: Final = f"""
@@ -98,7 +111,12 @@ _ORDERS: Final = f"""
                FROM holds AS h
                WHERE h.payment_id = p.payment_id AND {filter_sql("h.state = 'released'")}
            ) END AS exposed,
-           asked.accepted, asked.reimbursed, asked.open,
+           asked.accepted, asked.reimbursed, asked.resolved, asked.open,
+           NOT {Gate.RELEASE_0_14.sql} AS is_before_gate, p.undivided_minor,
+           CASE WHEN p.charged_back_at IS NULL THEN p.shared_minor ELSE p.amount_minor END AS divided_minor,
+           CASE WHEN p.undivided_minor IS NOT NULL THEN (
+               SELECT dismissed_minor FROM unnamed_losses WHERE payment_id = p.payment_id
+           ) END AS dismissed_minor,
            CASE WHEN asked.open > 0 THEN (
                SELECT json_agg(json_build_array(refund_key, {left_of_refund_sql("r")})
                                ORDER BY requested_at, refund_key)
@@ -125,32 +143,15 @@ def find_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[U
 
 
 def _order(row: Row[Any]) -> CardOrder:
-    applied = tuple(map(tuple, row.applied or ()))
-    reimbursed_minor = int(row.reimbursed or 0)
+    totals = _totals(row)
     taken_minor = int(row.taken or 0)
-    declared_minor = int(row.accepted or 0) - reimbursed_minor
-    shares = requested = tuple[Share, ...]()
-    if row.shares:
-        shares = tuple(_share(*of_seller, is_booked=True) for of_seller in row.shares)
-        requested = tuple(_share(*of_seller, is_booked=False) for of_seller in row.shares)
-    totals = Totals(
-        amount_minor=row.amount_minor,
-        paid_minor=0,
-        declared_minor=declared_minor,
-        deducted_minor=0,
-        reimbursed_minor=reimbursed_minor,
-        is_cancelled=row.is_cancelled,
-        shares=shares,
-        cases=tuple(convert(booked, Case) for booked, _, _ in row.cases or () if booked),
-    )
-    if applied:
-        totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
-    settled_minor = declared_minor - int(row.open or 0) - taken_minor
+    settled_minor = totals.declared_minor - int(row.open or 0) - taken_minor
     position = Position(
         credited_minor=row.credited, settled_minor=settled_minor, rest_minor=row.card_rest_minor or 0
     )
+    totals = _keep_earlier_bookings(row, totals, position)
     assignments: dict[str, dict[SellerId, int]] = {}
-    for _, case, assigned in row.cases or ():
+    for _, case, assigned, _ in row.cases or ():
         if assigned:
             assignments[case["case_id"]] = {share["seller_id"]: share["amount"] for share in assigned}
     return CardOrder(
@@ -167,51 +168,83 @@ def _order(row: Row[Any]) -> CardOrder:
         exposed_minor=max(0, int(row.exposed or 0)),
         refunds=tuple((UUID(key), open_minor) for key, open_minor in row.refunds or ()),
         taken_from_refunds_minor=taken_minor,
-        applied=applied,
-        requested_shares=requested,
-        requested_cases=tuple(convert(case, Case) for _, case, _ in row.cases or ()),
+        applied=tuple(map(tuple, row.applied or ())),
+        requested_shares=tuple(_share(*of_seller, is_booked=False) for of_seller in row.shares or ()),
+        requested_cases=tuple(convert(case, Case) for _, case, _, _ in row.cases or ()),
         assignments=assignments,
     )
+
+
+def _totals(row: Row[Any]) -> Totals:
+    reimbursed_minor = int(row.reimbursed or 0)
+    cases = row.cases or ()
+    totals = Totals(
+        amount_minor=row.amount_minor,
+        paid_minor=0,
+        declared_minor=int(row.accepted or 0) - reimbursed_minor,
+        deducted_minor=0,
+        reimbursed_minor=reimbursed_minor,
+        resolved_minor=int(row.resolved or 0),
+        is_cancelled=row.is_cancelled,
+        shares=tuple(_share(*of_seller, is_booked=True) for of_seller in row.shares or ()),
+        cases=tuple(convert(booked, Case) for booked, _, _, _ in cases if booked),
+        shared_case_ids=frozenset(case["case_id"] for _, case, _, is_shared in cases if is_shared),
+        shared_minor=row.dismissed_minor or 0,
+    )
+    if not row.applied:
+        return totals
+    return add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in row.applied))
+
+
+def _keep_earlier_bookings(row: Row[Any], totals: Totals, position: Position) -> Totals:
+    """
+    Count as decided what releases before 0.14 have booked, and all of an order until 0.14 is finalized.
+
+    Those let any line settle a refund, and all sellers share a loss that named none of them.
+    """
+    if row.is_before_gate:
+        return structs.replace(totals, settled_by_any_minor=row.amount_minor, shared_minor=row.amount_minor)
+    if not totals.returned_minor:
+        return totals
+    if row.card_rest_minor is None:
+        totals = structs.replace(totals, settled_by_any_minor=totals.declared_minor)
+    elif position.settled_minor > decide_position(totals).settled_minor:
+        totals = structs.replace(totals, settled_by_any_minor=position.settled_minor)
+    if row.undivided_minor is not None:
+        return totals
+    named_minor = sum(find_bearable(totals, match_deductions(totals)).values())
+    return structs.replace(totals, shared_minor=max(0, row.divided_minor - named_minor))
 
 
 def _share(
     seller_id: SellerId,
     split_minor: int,
-    room_minor: int,
-    parts: Sequence[tuple[bool, str, int, int]],
+    requested_minor: int,
+    resolved_minor: int,
+    parts: Sequence[tuple[bool, str, int]],
     *,
     is_booked: bool,
 ) -> Share:
-    losses = [
-        (kind, amount_minor, until_minor)
-        for was_booked, kind, amount_minor, until_minor in parts
-        if was_booked == is_booked
-    ]
+    of_kind = Counter[str]()
+    for was_booked, kind, amount_minor in parts:
+        if was_booked == is_booked:
+            of_kind[kind] += amount_minor
     return Share(
         seller_id=seller_id,
-        room_minor=room_minor,
-        standing_minor=sum(amount_minor for kind, amount_minor, _ in losses if kind == "standing"),
-        withdrawn_minor=sum(amount_minor for kind, amount_minor, _ in losses if kind == "withdrawn"),
-        disputed_minor=max((amount_minor for kind, amount_minor, _ in losses if kind == "open"), default=0),
-        won=tuple(
-            sorted((amount_minor, until_minor) for kind, amount_minor, until_minor in losses if kind == "won")
-        ),
         split_minor=split_minor,
+        requested_minor=requested_minor,
+        resolved_minor=resolved_minor,
+        standing_minor=of_kind["standing"],
+        # Releases before 0.14 kept a chargeback on the sellers of a won dispute, until its reversal.
+        withdrawn_minor=of_kind["withdrawn"] + of_kind["won"],
+        is_disputed=of_kind["open"] > 0,
     )
 
 
 _DECLARED_OF_HOLDS: Final = f"""
     SELECT h.payment_id, h.seller_id, h.amount_minor, declared.requested_minor, declared.resolved_minor
     FROM ({lookup_sql("holds", "*", {"payment_id": _IDS})}) AS h
-    CROSS JOIN LATERAL (
-        SELECT CAST(coalesce(sum(minor) FILTER (WHERE origin = 'refund'), 0) AS bigint) AS requested_minor,
-               CAST(coalesce(sum(minor) FILTER (WHERE origin <> 'refund'), 0) AS bigint) AS resolved_minor
-        FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (h.shop_id, h.order_id) {FENCE}) AS r
-        CROSS JOIN LATERAL (
-            SELECT amount_minor - cancelled_minor AS minor FROM refund_parts
-            WHERE (refund_key, hold_id) = (r.refund_key, h.hold_id) {FENCE}
-        ) AS part
-    ) AS declared
+    CROSS JOIN LATERAL ({_DECLARED_OF_HOLD}) AS declared
     ORDER BY h.seller_id
 """
 

@@ -8,7 +8,8 @@ from uuid import UUID
 from msgspec import Struct, structs
 
 from ledger.cards.cases import Case, deduct_assignments
-from ledger.cards.totals import Position, Share, Totals, decide_position
+from ledger.cards.division import decide_position
+from ledger.cards.totals import Position, Share, Totals
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import LineKind
 
@@ -72,21 +73,25 @@ class CardOrder(Struct, frozen=True, gc=False):
     def chargeback_minor(self) -> int:
         return find_chargeback(self.totals, self.position) if self.is_paid else 0
 
-    def with_refund(self, parts_minor: Mapping[SellerId, int]) -> CardOrder:
-        """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""
-        totals = self.totals
+    def with_refund(self, parts_minor: Mapping[SellerId, int], *, is_resolution: bool) -> CardOrder:
+        """Return the order after a refund has taken over its own lines; the shop's cost is unchanged."""
         position = self.position
         refund_minor = sum(parts_minor.values())
         shares = tuple(
-            structs.replace(share, room_minor=share.room_minor - parts_minor.get(share.seller_id, 0))
-            for share in totals.shares
+            _add_refund(share, parts_minor.get(share.seller_id, 0), is_resolution=is_resolution)
+            for share in self.totals.shares
         )
-        offset_minor = min(refund_minor, self.chargeback_minor)
+        totals = structs.replace(
+            self.totals,
+            declared_minor=self.totals.declared_minor + refund_minor,
+            resolved_minor=self.totals.resolved_minor + (refund_minor if is_resolution else 0),
+            shares=shares,
+        )
+        own_lines_minor = max(0, decide_position(totals).settled_minor - position.settled_minor)
+        offset_minor = min(own_lines_minor, refund_minor, self.chargeback_minor)
         return structs.replace(
             self,
-            totals=structs.replace(
-                totals, declared_minor=totals.declared_minor + refund_minor, shares=shares
-            ),
+            totals=totals,
             position=Position(
                 credited_minor=position.credited_minor + offset_minor,
                 settled_minor=position.settled_minor + offset_minor,
@@ -101,6 +106,12 @@ class CardOrder(Struct, frozen=True, gc=False):
         undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
         borne_minor = min(self.chargeback_minor - self.taken_from_refunds_minor, undeclared_minor)
         return max(0, borne_minor - find_chargeback(totals, decide_position(totals)))
+
+
+def _add_refund(share: Share, refund_minor: int, *, is_resolution: bool) -> Share:
+    if is_resolution:
+        return structs.replace(share, resolved_minor=share.resolved_minor + refund_minor)
+    return structs.replace(share, requested_minor=share.requested_minor + refund_minor)
 
 
 def find_chargeback(totals: Totals, position: Position) -> int:

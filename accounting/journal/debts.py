@@ -9,7 +9,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.facts import is_unfunded_sql, left_of_hold_sql
+from accounting.facts import awaits_division_sql, is_unfunded_sql, left_of_hold_sql
 from accounting.journal.postings import SellerCurrency, key_arrays
 from infra.postgres.advisory_locks import lock_names
 
@@ -68,7 +68,7 @@ def awaits_clawback_sql(payment: str, hold: str) -> str:
     """SQL for whether a hold is released, and its order has a chargeback that is not allocated yet."""
     return f"""({hold}.state = 'released' AND CASE WHEN {is_unfunded_sql(payment)}
         THEN {payment}.charged_back_at IS NOT NULL AND {makes_a_clawback_sql(hold)}
-        ELSE {payment}.missing_minor > {payment}.shared_minor END)"""
+        ELSE {payment}.missing_minor > {payment}.shared_minor AND {awaits_division_sql(payment)} END)"""
 
 
 def taken_off_sql(payment: str) -> str:

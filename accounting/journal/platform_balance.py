@@ -4,25 +4,27 @@ SQL for a shop's platform balance: the payable part of its fees and recovered mo
 To pay out the balance or charge a shortage to it, lock it first and then read it.
 """
 
-from collections.abc import Collection, Mapping
-from typing import Final
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final
 from uuid import UUID
 
 from sqlalchemy import Connection, func, select, text
 
 from accounting.facts import (
     is_funded_sql,
+    is_open_hold_sql,
     is_unfunded_sql,
     left_of_hold_sql,
     left_of_refund_sql,
     owes_money_sql,
 )
 from accounting.journal.card_refunds import reimbursed_sql
-from accounting.journal.debts import over_netted_sql
+from accounting.journal.debts import fee_to_return_sql, over_netted_sql, unrecovered_sql
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import receivables, shop_cost_limits
+from ledger.cards.undivided import ExposedShare, find_covered_minor
 from ledger.ids import ShopId
 from ledger.platform_balance import CostLimits, PlatformBalance
 
@@ -30,6 +32,23 @@ from ledger.platform_balance import CostLimits, PlatformBalance
 IS_DEDUCTED_CHARGEBACK: Final = """account = 'received' AND kind IN (
     'held_taken_back', 'refund_taken_back', 'held_restored', 'refund_restored',
     'part_released', 'part_fee_taken')"""
+# For each order whose loss waits for its sellers' names: that loss, its held money, and its released shares.
+_UNDIVIDED: Final = f"""
+    SELECT json_agg(json_build_array(
+               p.payment_id, least(p.undivided_minor, p.missing_minor - p.shared_minor), shares.held,
+               shares.released) ORDER BY p.payment_id)
+    FROM (SELECT payment_id, shop_id, currency, missing_minor, shared_minor, undivided_minor FROM payments
+          WHERE missing_minor > shared_minor {FENCE}) AS p
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum({left_of_hold_sql("h")}) FILTER (WHERE {is_open_hold_sql("h")}), 0) AS held,
+               json_agg(json_build_array(h.seller_id, {unrecovered_sql("h")}, {fee_to_return_sql("h")}, (
+                   SELECT coalesce(max(available_minor), 0) FROM available_balances AS b
+                   WHERE (b.shop_id, b.seller_id, b.currency) = (h.shop_id, h.seller_id, h.currency)
+               )) ORDER BY h.seller_id) FILTER (WHERE h.state = 'released') AS released
+        FROM holds AS h WHERE h.payment_id = p.payment_id
+    ) AS shares
+    WHERE (p.shop_id, p.currency) = (:shop, :currency) AND p.undivided_minor > 0
+"""
 _PLATFORM_BALANCE: Final = f"""
     WITH balances AS (
         SELECT coalesce(sum(net_minor) FILTER (WHERE account = 'fees'), 0) AS fees,
@@ -76,7 +95,7 @@ _PLATFORM_BALANCE: Final = f"""
     )
     SELECT fees, recovered, owed, reserve, overdrawn,
            incoming - protected.minor - received.minor - going_back.minor - {{off}} AS lost,
-           {{charged_back}} AS charged_back,
+           {{charged_back}} AS charged_back, ({_UNDIVIDED}) AS undivided,
            CASE WHEN has_netted THEN {{over_netted}} ELSE 0 END AS over_netted,
            {{unbooked}} AS unbooked, CASE WHEN has_reimbursed THEN {{reimbursed}} ELSE 0 END AS reimbursed
     FROM balances, protected, received, going_back
@@ -154,7 +173,7 @@ def find_platform_balance(
 
     `lost` is money paid out or made withdrawable from payments without a bank credit: under `announced`, or
     after a chargeback. Other parties' money covers it meanwhile. A partial chargeback already deducted from a
-    hold or a refund is not counted again.
+    hold or a refund is not counted again, nor an undivided card loss as far as its sellers' money covers it.
 
     This reads all of the shop's open holds. With `among` it reads only those of these distinct payments, and
     counts every other unfunded order as lost. It then reads no settlement lines either, so use only
@@ -177,13 +196,26 @@ def _read_balance(connection: Connection, statement: str, values: Mapping[str, o
         recovered_minor=int(row.recovered),
         charged_back_minor=int(row.charged_back),
         owed_minor=int(row.owed),
-        lost_minor=int(row.lost),
+        lost_minor=int(row.lost) - _sum_covered(row.undivided or ()),
         reserve_minor=int(row.reserve),
         overdrawn_minor=int(row.overdrawn),
         over_netted_minor=int(row.over_netted),
         unbooked_minor=int(row.unbooked),
         reimbursed_minor=int(row.reimbursed),
     )
+
+
+def _sum_covered(orders: Iterable[Sequence[Any]]) -> int:
+    """Return what sellers' held and withdrawable money covers of the rows of `_UNDIVIDED`."""
+    held_cover_minor = 0
+    beyond_holds: dict[UUID, int] = {}
+    shares: list[ExposedShare] = []
+    for key, undivided_minor, held_minor, released in orders:
+        payment_id = UUID(key)
+        held_cover_minor += min(undivided_minor, held_minor)
+        beyond_holds[payment_id] = max(0, undivided_minor - held_minor)
+        shares += (ExposedShare(payment_id, *share) for share in released or ())
+    return held_cover_minor + find_covered_minor(beyond_holds, shares)
 
 
 def lock_platform_balance(connection: Connection, shop_id: ShopId, currency: str) -> None:

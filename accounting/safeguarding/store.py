@@ -15,7 +15,7 @@ from sqlalchemy import Connection, text
 from accounting.reconciliation.manual_refund_store import sum_in_transit
 from accounting.reconciliation.store import Item
 from accounting.safeguarding.balance_store import read_balances, read_in_transit, read_suspense
-from accounting.safeguarding.clawback_store import find_later_clawbacks
+from accounting.safeguarding.clawback_store import find_exposed_shares, find_later_clawbacks
 from accounting.safeguarding.cutoff_store import find_cutoff
 from accounting.safeguarding.decisions import (
     Requirement,
@@ -26,6 +26,7 @@ from accounting.safeguarding.decisions import (
     sum_requirement,
 )
 from accounting.safeguarding.order_store import find_unfunded_orders
+from ledger.cards.undivided import find_covered_minor
 
 
 def find_currencies(connection: Connection) -> list[str]:
@@ -52,15 +53,19 @@ def read_requirement(connection: Connection, currency: str, day: date) -> Requir
     balances = read_balances(connection, cutoff)
     in_transit = read_in_transit(connection, cutoff)
     clawbacks = find_later_clawbacks(connection, cutoff)
+    exposed = find_exposed_shares(connection, cutoff)
 
     unfunded: dict[str, Unfunded] = defaultdict(Unfunded)
     to_claw_back: dict[UUID, int] = {clawback.payment_id: 0 for clawback in clawbacks}
+    to_claw_back |= {share.payment_id: 0 for shares in exposed.values() for share in shares}
     for order in find_unfunded_orders(connection, cutoff):
         allocated = allocate_missing(order)
         unfunded[order.shop_id] += allocated
         if order.payment_id in to_claw_back:
             to_claw_back[order.payment_id] = allocated.to_claw_back_minor
     clawed = allocate_clawbacks(clawbacks, to_claw_back)
+    for shop_id, shares in exposed.items():
+        clawed[shop_id].from_sellers_minor += find_covered_minor(to_claw_back, shares)
 
     shops = (
         ShopFacts(accounts, unfunded[shop_id], clawed[shop_id], in_transit[shop_id])

@@ -54,6 +54,7 @@ _PAYMENT_STATE: Final = (
     "short_minor",
     "settled_by",
     "card_rest_minor",
+    "undivided_minor",
 )
 _REFUND_STATE: Final = (
     "state", "reason", "ended_at", "touched_at", "destination", "refused_at", "never_seen_at",
@@ -69,7 +70,7 @@ _RETURN_STATE: Final = (
     "doubted_at", "bank_said", "sent_at", "ended_at", "touched_at",
 )  # fmt: skip
 
-_CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor")
+_CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor", "undivided_minor")
 _LINE_STATE: Final = (
     "state",
     "is_fee_open",

@@ -67,6 +67,7 @@ _BOOKS: Final = {
     "card_adjustments": "r",
     "card_notices": "r",
     "losses": "r",
+    "unnamed_losses": "r",
     "postings": "r",
     "subtotals": "r",
     "balance_lines": "r",
@@ -222,6 +223,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_movements": "ri",
         "card_adjustments": "ri",
         "losses": "r",
+        "unnamed_losses": "r",
         # A refund in a provider's report waits for the shop's earlier requests.
         "deferred_commands": "ri",
         "refund_parts": "ru",
@@ -311,7 +313,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         # For shops' rules that return credits.
         **dict.fromkeys(("credit_owners", "shop_cost_limits", "open_data_losses"), "r"),
         # To compute what card refunds and disputes will still take from a seller.
-        **dict.fromkeys(("card_notices", "losses"), "r"),
+        **dict.fromkeys(("card_notices", "losses", "unnamed_losses"), "r"),
         # To compute whether a shop's platform balance still covers its payout.
         "providers": "r",
         "settlements": "r",
@@ -386,6 +388,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "card_adjustments": "r",
         "card_notices": "r",
         "losses": "r",
+        "unnamed_losses": "r",
         "needed_deposits": "riu",
         "shop_cost_limits": "r",
         "shop_tolerances": "r",

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import structs
 
-from ledger.cards.cases import Case, CaseOutcome, divide_taken
+from ledger.cards.cases import Case, CaseOutcome, divide_up_to
 from ledger.cards.outlook import match_booked_lines
 from ledger.cards.totals import Totals
 from ledger.released_share import ReleasedShare
@@ -40,7 +40,7 @@ def lapse_cases(totals: Totals, recent_ids: Collection[str]) -> Totals:
 
 
 def _reduce(case: Case, amount_minor: int) -> Case:
-    shares = tuple(divide_taken(case, amount_minor).items())
+    shares = tuple(divide_up_to(amount_minor, dict(case.shares)).items())
     return structs.replace(case, amount_minor=amount_minor, shares=shares, is_estimate=False)
 
 

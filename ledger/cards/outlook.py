@@ -1,12 +1,13 @@
 """
 What a card order's buyer will have paid each seller once the report has caught up with the order's cases.
 
-The report is projected, and `ledger.cards.totals` divides it. With splits of 60.00 for A and 40.00 for B:
+The report is projected, and `ledger.cards.division` divides it. With splits of 60.00 for A and 40.00 for B:
 
     A's item is disputed, and no line is booked: the buyer pays A nothing, and B 40.00
     that dispute is won, and its chargeback is not reversed yet: A 60.00, and B 40.00
     that dispute is lost, its chargeback is booked, and 20.00 of it is returned: A 20.00, and B 40.00
     the shop has declared a refund of 20.00 for A, and reported its webhook: A 40.00, and B 40.00
+    a refund of 30.00 names nobody: A 30.00, and B 10.00, because either may bear all of it
 """
 
 from collections import Counter
@@ -23,12 +24,12 @@ from ledger.cards.cases import (
     deduct_assignments,
     find_unreversed,
     list_standing,
-    match_declared,
     match_lines,
 )
-from ledger.cards.totals import Share, Totals, divide_loss, find_unnamed_loss
+from ledger.cards.division import Division, decide_position, divide_chargeback
+from ledger.cards.own_refunds import find_failed_minor, sum_shares
+from ledger.cards.totals import Share, Totals
 from ledger.ids import SellerId
-from ledger.money import share_out
 
 
 class Outlook(Struct, frozen=True, gc=False):
@@ -51,10 +52,10 @@ def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
     returned of a dispute counts only once that dispute's sellers have nothing more to bear.
     """
     if returned_minor := _find_returned(totals):
-        kept = _divide(_project(totals, outlook, returned_minor=returned_minor), outlook)
+        kept = _find_left(_project(totals, returned_minor=returned_minor), outlook)
         if _find_disputed_sellers(totals, outlook) <= _compare_with_booked(kept, totals, outlook):
             return kept
-    return _divide(_project(totals, outlook, returned_minor=0), outlook)
+    return _find_left(_project(totals, returned_minor=0), outlook)
 
 
 def find_fully_charged_sellers(totals: Totals, outlook: Outlook) -> set[SellerId]:
@@ -69,24 +70,21 @@ def find_fully_charged_sellers(totals: Totals, outlook: Outlook) -> set[SellerId
     return _compare_with_booked(decide_kept(totals, outlook), totals, outlook)
 
 
-def is_loss_shared(totals: Totals, outlook: Outlook) -> bool:
+def is_loss_undivided(totals: Totals, outlook: Outlook) -> bool:
     """
-    Return whether several sellers share a loss that names none of them, or will once its line is booked.
+    Return whether a loss waits for its sellers' names, or will once its line is booked.
 
-    An open complaint or a withdrawn assignment takes such a loss only for now, and so names nobody here. The
-    cases of `totals` have their whole amounts.
+    The cases of `totals` have their whole amounts.
     """
     if len(outlook.rooms_minor) == 1:
         return False
     if _has_estimate(totals) and not totals.deducted_minor:
         # Only its line will show whether it takes everything.
         return True
-    shares = [structs.replace(share, disputed_minor=0, withdrawn_minor=0) for share in totals.shares]
-    booked = structs.replace(totals, shares=tuple(shares))
-    projected = _project(booked, outlook, returned_minor=0)
-    return any(
-        find_unnamed_loss(_as_booked(version, outlook)).amount_minor for version in (booked, projected)
-    )
+    versions = [_project(totals, returned_minor=0)]
+    if totals.is_paid:
+        versions.append(totals)
+    return any(_divide(version, outlook).undivided_minor for version in versions)
 
 
 def match_booked_lines(totals: Totals) -> Counter[str]:
@@ -97,7 +95,7 @@ def match_booked_lines(totals: Totals) -> Counter[str]:
         for case in standing
     ]
     match = match_lines(
-        expected, refunds_minor=_sum_refunds(totals), chargebacks_minor=totals.charged_back_minor
+        expected, refunds_minor=totals.refunded_minor, chargebacks_minor=totals.charged_back_minor
     )
     return match.taken_minor
 
@@ -108,7 +106,7 @@ def _compare_with_booked(kept: Mapping[SellerId, int], totals: Totals, outlook: 
 
     While a line may still come, that is certain only for those who have nothing left.
     """
-    booked = _divide(totals, outlook)
+    booked = _find_left(totals, outlook)
     if _has_estimate(totals) or _awaits_chargeback(totals) or _awaits_declared_refund(totals, outlook):
         return {seller_id for seller_id, left_minor in booked.items() if not left_minor}
     return {seller_id for seller_id, left_minor in booked.items() if left_minor <= kept[seller_id]}
@@ -131,8 +129,8 @@ def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
 
     A request that has failed gets none. Nor does a resolution beside a chargeback of just its amount.
     """
-    failed_minor = _find_failed_requests(totals, outlook).total()
-    awaited_minor = totals.declared_minor - failed_minor - _sum_refunds(totals)
+    failed_minor = find_failed_minor(as_booked(totals, outlook))
+    awaited_minor = totals.declared_minor - failed_minor - totals.refunded_minor
     if awaited_minor <= 0:
         return False
     resolved = {*outlook.resolved_minor.values(), sum(outlook.resolved_minor.values())}
@@ -141,34 +139,34 @@ def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
     return awaited_minor not in resolved & charged_back
 
 
-def _divide(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
-    """Return what the lines of `totals` leave each seller."""
-    rooms_minor = outlook.rooms_minor
-    borne = divide_loss(_as_booked(totals, outlook), rooms_minor)
-    return {seller_id: room_minor - borne[seller_id] for seller_id, room_minor in rooms_minor.items()}
+def _divide(totals: Totals, outlook: Outlook) -> Division:
+    booked = as_booked(totals, outlook)
+    return divide_chargeback(booked, decide_position(booked), outlook.rooms_minor)
 
 
-def _as_booked(totals: Totals, outlook: Outlook) -> Totals:
+def _find_left(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
+    """Return the least that the lines of `totals` leave each seller, whoever is named later."""
+    division = _divide(totals, outlook)
+    return {
+        seller_id: max(0, room_minor - division.borne_minor[seller_id] - division.undivided_minor)
+        for seller_id, room_minor in outlook.rooms_minor.items()
+    }
+
+
+def as_booked(totals: Totals, outlook: Outlook) -> Totals:
     """Return the totals with a share for each named seller, and their cases less their assignments."""
     shares = {share.seller_id: share for share in totals.shares}
     # A notice that waits may name a seller who has no share yet.
-    for seller_id in _sum_shares(totals.cases).keys() - shares.keys():
-        room_minor = outlook.rooms_minor[seller_id]
-        split_minor = room_minor + outlook.requested_minor[seller_id] + outlook.resolved_minor[seller_id]
-        shares[seller_id] = Share(
-            seller_id, room_minor, standing_minor=0, withdrawn_minor=0, split_minor=split_minor
-        )
+    for seller_id in sum_shares(totals.cases).keys() - shares.keys():
+        requested_minor = outlook.requested_minor[seller_id]
+        resolved_minor = outlook.resolved_minor[seller_id]
+        split_minor = outlook.rooms_minor[seller_id] + requested_minor + resolved_minor
+        shares[seller_id] = Share(seller_id, split_minor, requested_minor, resolved_minor)
     return structs.replace(
         totals,
         shares=tuple(shares[seller_id] for seller_id in sorted(shares)),
         cases=deduct_assignments(totals.cases, outlook.assigned_minor),
     )
-
-
-def _sum_refunds(totals: Totals) -> int:
-    """Return the refund lines, less their reversals. What a short payment lacks counts as refunded."""
-    short_minor = max(0, totals.amount_minor - totals.paid_minor) if totals.is_paid else 0
-    return totals.deducted_minor - totals.charged_back_minor + short_minor
 
 
 def _sum_chargebacks(totals: Totals) -> int:
@@ -208,16 +206,16 @@ def _find_returned(totals: Totals) -> int:
 def _find_disputed_sellers(totals: Totals, outlook: Outlook) -> set[SellerId]:
     """Return who may bear the standing disputes: all sellers, if a part of one names nobody."""
     disputes = _list_standing_disputes(totals)
-    return set(outlook.rooms_minor if _sum_unnamed(disputes) else _sum_shares(disputes))
+    return set(outlook.rooms_minor if _sum_unnamed(disputes) else sum_shares(disputes))
 
 
-def _project(totals: Totals, outlook: Outlook, *, returned_minor: int) -> Totals:
+def _project(totals: Totals, *, returned_minor: int) -> Totals:
     """Return the totals that the report will have: what the cases announce, and the lines beyond that."""
-    booked_refunds_minor = _sum_refunds(totals)
+    booked_refunds_minor = totals.refunded_minor
     refunds = _expect_lines(
         totals.cases,
         CaseKind.REFUND,
-        other_minor=_find_unreported(totals, outlook),
+        other_minor=_find_unreported_assignments(totals),
         booked_minor=booked_refunds_minor,
         reversals_minor=totals.refund_reversed_minor,
     )
@@ -274,52 +272,11 @@ def _expect_lines(
     )
 
 
-def _find_unreported(totals: Totals, outlook: Outlook) -> int:
-    """
-    Return what the shop has declared or assigned, and no case can stand for: one that names B is not A's.
-
-    These take their lines before the cases do, so without those lines a case would seem smaller than it is.
-    A request is paid as a refund. A resolution may end as a chargeback, and so may a request that has failed.
-    """
+def _find_unreported_assignments(totals: Totals) -> int:
+    """Return what is assigned beside cases that name sellers, which would otherwise take its lines."""
     standing = [case for case in list_standing(totals.cases) if not case.is_estimate]
-    refunds = [case for case in standing if case.is_refund]
-    disputes = [case for case in standing if not case.is_refund]
-    declared = Counter(outlook.requested_minor) + Counter(outlook.resolved_minor)
-    of_any_kind = Counter(outlook.resolved_minor) + _find_failed_requests(totals, outlook)
-
-    # A seller's refund cases report their requests first.
-    unreported = match_declared(refunds, declared).unreported_minor
-    of_any_kind &= unreported
-    # What the shop paid another way gets no line.
-    requested_minor = max(0, (unreported - of_any_kind).total() - totals.reimbursed_minor)
-
-    other_minor = match_declared(disputes, of_any_kind).unreported_minor.total()
-    if _sum_shares(standing).total():
-        other_minor += totals.assigned_minor
-    other_minor = max(0, other_minor - _sum_unnamed(disputes))
-    return max(0, requested_minor + other_minor - _sum_unnamed(refunds))
-
-
-def _find_failed_requests(totals: Totals, outlook: Outlook) -> Counter[SellerId]:
-    """Return how much of each seller's requested refunds has failed. A case without shares is divided."""
-    # The failed refund may be one that the shop has paid another way.
-    if totals.reimbursed_minor or _has_estimate(totals):
-        return Counter()
-    failed = [case for case in totals.cases if case.outcome is CaseOutcome.FAILED and not case.is_estimate]
-    others = match_declared(failed, outlook.requested_minor).unreported_minor
-    unnamed_minor = min(_sum_unnamed(failed), others.total())
-    unnamed = Counter(dict(zip(others, share_out(unnamed_minor, list(others.values())), strict=True)))
-    return Counter(outlook.requested_minor) - others + unnamed
-
-
-def _sum_shares(cases: Sequence[Case]) -> Counter[SellerId]:
-    """Return what some cases name for each seller, also where that is 0."""
-    shares_minor = Counter[SellerId]()
-    for case in cases:
-        shares_minor.update(dict(case.shares))
-    return shares_minor
+    return max(0, totals.assigned_minor - _sum_unnamed(standing)) if sum_shares(standing).total() else 0
 
 
 def _sum_unnamed(cases: Sequence[Case]) -> int:
-    """Return what some cases leave to nobody."""
-    return sum(case.amount_minor for case in cases) - _sum_shares(cases).total()
+    return sum(case.unnamed_minor for case in cases)

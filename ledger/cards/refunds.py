@@ -4,18 +4,17 @@ Which part of each seller's card loss is a refund, and which a chargeback. This 
 An order's lines say how much is a refund, and its cases say whose. With splits of 60.00 for A and 40.00 for
 B, a chargeback of 30.00 and a refund of 10.00:
 
-    both name nobody: 6.00 of A's 24.00 is a refund, and 4.00 of B's 16.00
+    all sellers share both: 6.00 of A's 24.00 is a refund, and 4.00 of B's 16.00
     the chargeback names B, and the refund A: all of A's 10.00 is a refund, and none of B's 30.00
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
 
-from msgspec import structs
-
-from ledger.cards.cases import Case, divide_taken, match_cases
-from ledger.cards.totals import Totals, fill_in_turn, find_deductions
+from ledger.cards.cases import CaseKind, divide_up_to
+from ledger.cards.matching import match_deductions
+from ledger.cards.totals import Totals
 from ledger.ids import SellerId
 
 
@@ -40,48 +39,40 @@ class _Limits(NamedTuple):
 
 
 def divide_refunds(
-    totals: Totals, losses: Mapping[SellerId, SellerLoss], assignments: Mapping[str, Mapping[SellerId, int]]
-) -> dict[SellerId, int]:
+    totals: Totals,
+    losses: Mapping[SellerId, SellerLoss],
+    assignments: Mapping[str, Mapping[SellerId, int]],
+    *,
+    undivided_minor: int,
+) -> Counter[SellerId]:
     """
     Return how much of each seller's share is a refund.
 
     `assignments` has the shares that are assigned under each case's id, which the cases of `totals` lack.
     """
-    cases = [_with_assignment(case, assignments.get(case.case_id, {})) for case in totals.cases]
-    deductions = find_deductions(structs.replace(totals, cases=tuple(cases)))
-    taken_minor = match_cases(cases, deductions).taken_minor
-    of_refunds = _sum_taken([case for case in cases if case.is_refund], taken_minor)
-    of_disputes = _sum_taken([case for case in cases if not case.is_refund], taken_minor)
-    for share in totals.shares:
-        of_disputes[share.seller_id] += share.disputed_minor + share.awaited_minor(totals.reversed_minor)
-    limits = [_find_limits(loss, of_refunds[id_], of_disputes[id_]) for id_, loss in losses.items()]
+    match = match_deductions(totals)
+    of_refunds = Counter[SellerId]()
+    of_disputes = Counter(
+        {share.seller_id: share.split_minor for share in totals.shares if share.is_disputed}
+    )
+    for case in totals.cases:
+        shares = assignments.get(case.case_id) or dict(case.shares)
+        of_kind = of_refunds if case.is_refund else of_disputes
+        of_kind.update(divide_up_to(match.taken_minor[case.case_id], shares))
+    limits = {id_: _find_limits(loss, of_refunds[id_], of_disputes[id_]) for id_, loss in losses.items()}
 
+    refund_lines_minor = totals.refunded_minor - match.own_minor[CaseKind.REFUND]
+    refund_lines_minor -= min(undivided_minor, match.unnamed_minor[CaseKind.REFUND])
+    chargeback_lines_minor = totals.charged_back_minor - match.own_minor[CaseKind.DISPUTE]
     # The shop may bear some lines, so a dispute's sellers count a refund only if the chargebacks fall short.
     loss_minor = sum(loss.share_minor for loss in losses.values())
-    undisputed_minor = loss_minor - sum(limit.named_by_disputes_minor for limit in limits)
-    refunds_minor = min(deductions.refunds_minor, undisputed_minor)
-    beyond_chargebacks_minor = loss_minor - deductions.chargebacks_minor
-    parts = fill_in_turn(max(refunds_minor, beyond_chargebacks_minor), limits)
-    return dict(zip(losses, parts, strict=True))
+    undisputed_minor = loss_minor - sum(limit.named_by_disputes_minor for limit in limits.values())
+    refunds_minor = max(min(refund_lines_minor, undisputed_minor), loss_minor - chargeback_lines_minor)
 
-
-def _with_assignment(case: Case, shares: Mapping[SellerId, int]) -> Case:
-    """Return a case as if its notices had named the sellers to whom it is assigned."""
-    if not shares:
-        return case
-    return structs.replace(
-        case,
-        amount_minor=case.amount_minor + case.assigned_minor,
-        assigned_minor=0,
-        shares=tuple(sorted(shares.items())),
-    )
-
-
-def _sum_taken(cases: Sequence[Case], taken_minor: Counter[str]) -> Counter[SellerId]:
-    borne = Counter[SellerId]()
-    for case in cases:
-        borne.update(divide_taken(case, taken_minor[case.case_id]))
-    return borne
+    refunded = Counter[SellerId]()
+    for turn in zip(*limits.values(), strict=True):
+        refunded.update(divide_up_to(refunds_minor - refunded.total(), dict(zip(limits, turn, strict=True))))
+    return refunded
 
 
 def _find_limits(loss: SellerLoss, of_refunds_minor: int, of_disputes_minor: int) -> _Limits:

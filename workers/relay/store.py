@@ -14,6 +14,7 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.facts import (
+    awaits_division_sql,
     is_funded_sql,
     is_open_hold_sql,
     is_unfunded_sql,
@@ -345,7 +346,7 @@ def find_unsettled_clawbacks(connection: Connection, *, grace_seconds: float, li
                         THEN p.charged_back_at < statement_timestamp() - make_interval(secs => :grace)
                              AND (h.state = 'released' AND {makes_a_clawback_sql("h")}
                                   OR {is_open_hold_sql("h")} AND {_CARD_WENT_BACK})
-                    WHEN p.missing_minor <> p.shared_minor
+                    WHEN {awaits_division_sql("p")}
                         THEN d.received_at < statement_timestamp() - make_interval(secs => :grace)
                     WHEN {over_netted_sql("p")} > 0
                         THEN p.funded_at < statement_timestamp() - make_interval(secs => :grace)

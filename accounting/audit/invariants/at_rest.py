@@ -12,6 +12,7 @@ from accounting.audit.invariants.conditions import (
     is_frozen_sql,
 )
 from accounting.audit.invariants.verification import awaits_verification_sql
+from accounting.facts import awaits_division_sql
 from accounting.journal.debts import CHARGEBACKS, makes_a_clawback_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
@@ -137,7 +138,7 @@ _CHARGEBACKS_ARE_CLAWED_BACK = f"""
     WHERE EXISTS (SELECT FROM {CHARGEBACKS} AS d WHERE d.payment_id = p.payment_id)
     UNION ALL
     SELECT 'order ' || p.shop_id || '/' || p.order_id,
-           p.missing_minor <> p.shared_minor AND greatest(
+           {awaits_division_sql("p")} AND greatest(
                (SELECT greatest(max(d.decided_at), max(c.matched_at)) FROM bank_debits AS d
                 LEFT JOIN bank_credits AS c ON c.payment_id = d.payment_id WHERE d.payment_id = p.payment_id),
                (SELECT max(moved_at) FROM card_movements WHERE payment_id = p.payment_id)

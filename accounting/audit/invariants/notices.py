@@ -1,13 +1,12 @@
 """
 Invariants for card cases: each stored case, and each freeze, follows from the shop's notices.
 
-The rule of `workers.escrow.notices.decisions.decide_cases` is stated again here;
+The rule of `ledger.cards.notices.decide_cases` is stated again here;
 `tests/integration/accounting/test_case_losses_parity.py` compares the two versions.
 """
 
 from typing import Final
 
-from accounting.audit.invariants.case_losses import share_out_sql, standing_rank_sql
 from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.conditions import is_ended_by_case_sql
 from infra.postgres.lookups import FENCE
@@ -23,6 +22,24 @@ _PARTS: Final = """
            ) AS total
     FROM sized CROSS JOIN named
 """
+
+
+def _share_out_sql(rows: str) -> str:
+    """
+    SQL for `ledger.money.share_out`: `rows` with the further column `minor`.
+
+    The rows of one `pool` divide its `total` in proportion to their `part`; ties favour the lower `place`.
+    """
+    return f"""
+        SELECT *, rounded_down + CAST(whole > 0 AND row_number() OVER (
+                      PARTITION BY pool ORDER BY remainder DESC, place
+                  ) <= total - sum(rounded_down) OVER (PARTITION BY pool) AS int) AS minor
+        FROM (SELECT *, sum(part) OVER (PARTITION BY pool) AS whole FROM ({rows}) AS parts) AS summed
+        CROSS JOIN LATERAL (
+            SELECT div(CAST(total AS numeric) * part, greatest(whole, 1)) AS rounded_down,
+                   mod(CAST(total AS numeric) * part, greatest(whole, 1)) AS remainder
+        ) AS divided
+    """
 
 
 def case_sql(notices: str, splits: str, currency: str) -> str:
@@ -63,7 +80,7 @@ def case_sql(notices: str, splits: str, currency: str) -> str:
             'is_estimate', is_estimate, 'shares', coalesce(listed.shares, '[]')) AS card_case
         FROM sized CROSS JOIN (
             SELECT jsonb_agg(jsonb_build_array(place, least(minor, split)) ORDER BY place) AS shares
-            FROM ({share_out_sql(_PARTS)}) AS shared
+            FROM ({_share_out_sql(_PARTS)}) AS shared
         ) AS listed
     """
 
@@ -91,14 +108,14 @@ _OTHER_BEGINNING: Final = """(
 def unassigned_case_sql(loss: str) -> str:
     """SQL for a loss's case as `ledger.cards.cases.deduct_assignments` returns it; null if unchanged."""
     case = f"{loss}.card_case"
-    rank = standing_rank_sql(kind=f"{case} ->> 'kind'", outcome=f"{case} ->> 'outcome'")
+    stands = f"{case} ->> 'kind' <> 'inquiry' AND {case} ->> 'outcome' NOT IN ('won', 'failed')"
     return f"""(
         SELECT {case} || jsonb_build_object(
                    'amount_minor', CASE WHEN CAST({case} ->> 'is_estimate' AS boolean) THEN 0
                        ELSE greatest(CAST({case} ->> 'amount_minor' AS bigint) - sum(amount), 0) END,
                    'assigned_minor', sum(amount))
         FROM json_to_recordset({loss}.shares) AS assigned(amount bigint)
-        HAVING count(*) > 0 AND {loss}.withdrawn_at IS NULL AND {rank} IS NOT NULL
+        HAVING count(*) > 0 AND {loss}.withdrawn_at IS NULL AND {stands}
     )"""
 
 

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.check import Check
 from accounting.audit.invariants.signed_content import DISPUTE_SHARES_WERE_SIGNED
 from accounting.derived_ids import derived_id, key_id
@@ -122,101 +121,74 @@ _CARD_PAYMENTS_ADD_UP = f"""
 """
 
 _K: Final = PostingKind
-# The booked shares of the order `p`: those of assignments, and of the disputes that none replaces.
-_SHARES: Final = """
+# All that names a seller of the order `p`, as booked. An assignment with a case's id replaces its shares.
+_NAMED: Final = """
     SELECT share.* FROM losses AS l CROSS JOIN LATERAL (
-        SELECT seller_id, l.booked_as AS kind, amount, 0 AS until
+        SELECT seller_id, amount, l.booked_as = 'standing' AS is_assigned
         FROM json_to_recordset(l.shares) AS assigned(seller_id text, amount bigint)
+        WHERE l.booked_as IS NOT NULL
         UNION ALL
-        SELECT seller_id, CASE kind WHEN 'lost' THEN coalesce(l.booked_as, 'standing') ELSE kind END,
-               amount, until
-        FROM json_to_recordset(l.booked_dispute_shares)
-            AS directed(seller_id text, kind text, amount bigint, until bigint)
-        WHERE NOT EXISTS (
-            SELECT FROM json_to_recordset(l.shares) AS assigned(seller_id text)
-            WHERE l.booked_as IS NOT NULL AND (kind <> 'lost' OR assigned.seller_id = directed.seller_id))
+        SELECT seller_id, amount, false
+        FROM json_to_recordset(l.booked_dispute_shares) AS directed(seller_id text, amount bigint)
+        UNION ALL
+        SELECT part ->> 0, CAST(part ->> 1 AS bigint), false
+        FROM jsonb_array_elements(l.booked_card_case -> 'shares') AS part
+        WHERE l.booked_card_case ->> 'kind' <> 'inquiry'
+          AND (l.booked_as = 'withdrawn' OR l.booked_as = 'standing' AND l.shares IS NOT NULL) IS NOT TRUE
     ) AS share
     WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
 """
-# Each of these takes what those before it have left of the loss.
-_TURNS: Final = ("standing", "reported", "disputed_rest", "(disputed - disputed_rest)", "withdrawn")
-_ASSIGNED: Final = " + ".join(
-    f"""coalesce(least(greatest(lost.minor - sum({" + ".join(("0", *_TURNS[:at]))}) OVER (), 0),
-                       sum({turn}) OVER ()) * {turn} / nullif(sum({turn}) OVER (), 0), 0)"""
-    for at, turn in enumerate(_TURNS)
-)
-# The booked cases of the order `p`. An assignment with a case's id replaces its shares.
-_CASES: Final = """
-    SELECT CASE WHEN l.booked_as = 'withdrawn' OR l.booked_as = 'standing' AND l.shares IS NOT NULL
-                THEN l.booked_card_case - 'shares' ELSE l.booked_card_case END AS card_case
-    FROM losses AS l
-    WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND l.booked_card_case IS NOT NULL
-"""
-_THROUGH_CASES: Final = borne_through_cases_sql(
-    _CASES,
-    "SELECT seller_id, room - standing AS room, split - room AS declared FROM of_holds",
-    {
-        "refunds_minor": "(lines.deducted - lines.charged_back + greatest(p.amount_minor - lines.paid, 0))",
-        "chargebacks_minor": "lines.charged_back",
-        "own_refunds_minor": "asked.declared + asked.reimbursed + greatest(lines.paid - p.amount_minor, 0)",
-        "refund_reversals_minor": "lines.refund_reversed",
-        "chargeback_reversals_minor": "lines.reversed",
-    },
-    "greatest(lost.minor - (SELECT sum(standing + won) FROM of_holds), 0)",
-)
-# For each hold `h` of the order `p`: what falls on its seller's shares of `lost.minor`, before rounding,
-# what the hold has left after refunds, and what it bears.
+# For each hold of the order `p`: what it has left after refunds, what names its seller, and what it bears.
 _OF_SELLERS: Final = f"""
-    WITH of_holds AS (
-        SELECT h.seller_id, h.amount_minor AS split, room, own.*, h.taken_back_minor + clawed.minor AS borne,
-               clawed.by_operators
-        FROM holds AS h
-        CROSS JOIN LATERAL (
-            SELECT h.amount_minor - coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS room
-            FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-            WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
-        ) AS unrefunded
-        CROSS JOIN LATERAL (
-            SELECT coalesce(sum(amount) FILTER (WHERE kind = 'standing'), 0) AS standing,
-                   coalesce(sum(greatest(least(amount, until - lines.reversed), 0))
-                            FILTER (WHERE kind = 'won'), 0) AS won,
-                   coalesce(max(amount) FILTER (WHERE kind = 'open'), 0) AS disputed,
-                   coalesce(sum(amount) FILTER (WHERE kind = 'withdrawn'), 0) AS withdrawn
-            FROM ({_SHARES}) AS share WHERE share.seller_id = h.seller_id
-        ) AS own
-        CROSS JOIN LATERAL (
-            SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
-                   coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
-            FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
-        ) AS clawed
-        WHERE h.payment_id = p.payment_id
-    ), of_cases AS MATERIALIZED ({_THROUGH_CASES})
-    SELECT {_ASSIGNED} AS assigned, standing + reported + disputed + withdrawn > 0 AS is_named, room, borne,
-           by_operators
-    FROM of_holds LEFT JOIN of_cases USING (seller_id)
-    CROSS JOIN LATERAL (SELECT won + coalesce(of_cases.minor, 0) AS reported) AS second
+    SELECT room, named.*, h.taken_back_minor + clawed.minor AS borne, clawed.by_operators
+    FROM holds AS h
     CROSS JOIN LATERAL (
-        SELECT greatest(least(disputed, room - standing - reported), 0) AS disputed_rest
-    ) AS rest
-    WHERE lost.minor > 0
+        SELECT h.amount_minor - coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS room
+        FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+        WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
+    ) AS unrefunded
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(amount), 0) AS named,
+               coalesce(sum(amount) FILTER (WHERE is_assigned), 0) AS assigned
+        FROM ({_NAMED}) AS share WHERE share.seller_id = h.seller_id
+    ) AS named
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
+               coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
+        FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
+    ) AS clawed
+    WHERE h.payment_id = p.payment_id AND back.minor > 0
 """
-# The rule of `ledger.cards.totals`, stated again from the rows. `lost` is what is deducted beyond the
-# declared refunds. Sellers bear it, up to the order's amount, except what does not fit the named ones. Each
-# share may be rounded twice. An order whose losses wait for cover is only checked for adding up.
+# The most that all sellers of the order `p` share by a decision.
+_DECIDED: Final = """(
+    SELECT coalesce(sum(CAST(card_case ->> 'amount_minor' AS bigint)), 0) FROM losses AS l
+    WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND l.is_shared
+) + (SELECT coalesce(max(dismissed_minor), 0) FROM unnamed_losses WHERE payment_id = p.payment_id)"""
+# What `ledger.cards.division` promises, stated from the rows. `lost` is what is deducted beyond the settled
+# refunds. An order whose losses wait for cover is only checked for adding up, and so is the division of one
+# that a release before 0.14 has left.
 _CARD_LOSSES_COUNT_ONCE = f"""
     SELECT 'order ' || p.shop_id || '/' || p.order_id AS example,
            lines.is_unmatched
-           OR NOT back.is_paid AND (credited.minor, asked.declared - asked.open) <> (0, 0)
+           OR NOT back.is_paid AND (credited.minor, settled.minor) <> (0, 0)
            OR back.is_paid AND NOT total.is_waiting AND (
-               abs(booked.chargeback - due.chargeback) > 2 * sellers.named
-               OR asked.declared - asked.open <> least(asked.declared, back.minor))
-           OR p.card_rest_minor <> lines.paid - lines.deducted - credited.minor + asked.declared - asked.open
+               -- A refund line settles a declared refund, unless it may be that of a named loss.
+               settled.minor NOT BETWEEN
+                   least(asked.declared, back.minor - lines.charged_back - sellers.named) AND back.minor
+               OR booked.chargeback > least(lost.minor, undeclared.minor)
+               -- The shop bears only what the named sellers, or all of them, have not got.
+               OR booked.chargeback < least(lost.minor - sellers.unbearable, undeclared.minor))
+           OR p.card_rest_minor <> lines.paid - lines.deducted - credited.minor + settled.minor
            OR (greatest(p.card_rest_minor, 0), greatest(-p.card_rest_minor, 0))
               <> (adjusted.surplus, adjusted.excess)
            -- Once the chargeback is divided. Operators' clawbacks from the order count towards it.
-           OR back.is_paid AND booked.chargeback > 0 AND p.shared_minor = booked.chargeback AND (
-               booked.chargeback NOT BETWEEN sellers.borne AND sellers.borne + sellers.by_operators
-               OR NOT total.is_waiting AND sellers.most_missed > 2
+           OR back.is_paid AND booked.chargeback > 0
+              AND p.shared_minor + coalesce(p.undivided_minor, 0) = booked.chargeback AND (
+               p.shared_minor NOT BETWEEN sellers.borne AND sellers.borne + sellers.by_operators
+               OR p.undivided_minor > 0 AND NOT total.is_waiting AND sellers.unborne_assignments > 0
+               OR p.undivided_minor IS NOT NULL AND sellers.count > 1
+                  AND p.shared_minor + sellers.by_operators < undeclared.minor
+                  AND sellers.beyond_named > 0 AND NOT total.is_waiting AND sellers.beyond_named > {_DECIDED}
            ) AS broken
     FROM payments AS p
     CROSS JOIN LATERAL (
@@ -227,8 +199,6 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                    AS paid,
                coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind NOT IN ('payment', 'capture_reversal')), 0)
                    AS deducted,
-               coalesce(sum(l.gross_minor) FILTER (WHERE l.kind = 'chargeback_reversal'), 0) AS reversed,
-               coalesce(sum(l.gross_minor) FILTER (WHERE l.kind = 'refund_reversal'), 0) AS refund_reversed,
                coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind IN ('chargeback', 'chargeback_reversal')), 0)
                    AS charged_back,
                coalesce(bool_or(l.gross_minor > 0 AND s.counted_at IS NULL), false) AS is_unmatched
@@ -253,22 +223,22 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                ) AS is_paid,
                greatest(lines.deducted - (lines.paid - p.amount_minor), 0) AS minor
     ) AS back
-    CROSS JOIN LATERAL (SELECT greatest(back.minor - asked.declared, 0) AS minor) AS lost
+    CROSS JOIN LATERAL (SELECT asked.declared - asked.open AS minor) AS settled
+    CROSS JOIN LATERAL (SELECT back.minor - settled.minor AS minor) AS lost
+    CROSS JOIN LATERAL (SELECT p.amount_minor - asked.declared - asked.reimbursed AS minor) AS undeclared
     CROSS JOIN LATERAL (
         SELECT coalesce(bool_or(waits_since IS NOT NULL), false) AS is_waiting FROM losses AS l
         WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
     ) AS total
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(borne), 0) AS borne, coalesce(sum(by_operators), 0) AS by_operators,
-               coalesce(sum(greatest(assigned - room, 0)), 0) AS unborne,
-               count(*) FILTER (WHERE is_named) AS named,
-               coalesce(max(least(assigned, room) - borne - by_operators), 0) AS most_missed
+               count(*), coalesce(sum(named), 0) AS named,
+               coalesce(sum(greatest(named - room, 0)), 0) AS unbearable,
+               coalesce(sum(greatest(borne - named, 0)), 0) AS beyond_named,
+               coalesce(sum(greatest(least(assigned, room) - borne - by_operators, 0)), 0)
+                   AS unborne_assignments
         FROM ({_OF_SELLERS}) AS seller
     ) AS sellers
-    CROSS JOIN LATERAL (
-        SELECT least(lost.minor - sellers.unborne, p.amount_minor - asked.declared - asked.reimbursed)
-            AS chargeback
-    ) AS due
     CROSS JOIN LATERAL (SELECT p.amount_minor - credited.minor AS chargeback) AS booked
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(CASE kind WHEN '{_K.CARD_SURPLUS_RECEIVED}' THEN amount_minor
@@ -313,7 +283,7 @@ CHECKS: Final = (
     Check(
         4,
         "card_losses_count_once",
-        "sellers of a card order bear the larger of its declared refunds and its provider's deductions",
+        "a card order's sellers bear each refund and chargeback once, and in a cart only what names them",
         _CARD_LOSSES_COUNT_ONCE,
     ),
 )

@@ -33,7 +33,7 @@ from workers.shops.store import is_shop
 # The command that helps with a reason for waiting.
 _NEXT_STEPS: Final[Mapping[str, str]] = {
     Why.OTHER_AMOUNT: "see `holdfast suspense list`",
-    Why.BANK_DEBIT: "see `holdfast suspense list`",
+    Why.BANK_DEBIT: "see `holdfast suspense list`, or for a card order `holdfast loss list`",
     Why.PROVIDER_FEE: "see `holdfast provider lines` and `holdfast shop deposit`",
     Why.PROVIDER_DEDUCTION: "see `holdfast provider lines`, then `provider resolve` or `shop deposit`",
     Why.EXPOSURE: "see `holdfast shop exposure`",

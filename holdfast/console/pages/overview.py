@@ -151,8 +151,8 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.UNNAMED_LOSSES: _Wording(
         "Find out whose card losses these are",
-        "Nobody has named a seller, so all sellers of the order share the loss. Ask the shop to name one, or"
-        " assign it yourself. Dismiss it if they should share it.",
+        "Nobody has named a seller, so the money of all the order's sellers waits. Ask the shop to name one,"
+        " or assign the loss yourself. Dismiss it if they should share it.",
         forms={None: {"loss-assign": "Assign", "loss-dismiss": "Dismiss"}},
     ),
     TaskKind.DEPOSITS: _Wording(

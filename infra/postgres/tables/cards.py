@@ -14,7 +14,7 @@ from sqlalchemy import (
     Uuid,
     text,
 )
-from sqlalchemy.dialects.postgresql import JSON, JSONB
+from sqlalchemy.dialects.postgresql import ARRAY, JSON, JSONB
 
 from infra.postgres.tables.columns import is_one_of, metadata, moment
 from ledger.cards.cases import CaseKind, CaseOutcome
@@ -213,24 +213,31 @@ losses = Table(
     # The booked amount leaves out what is assigned under this id.
     Column("card_case", JSONB, nullable=True),
     Column("booked_card_case", JSONB, nullable=True),
-    # The case began after release 0.13 was finalized, so it freezes its order until it names sellers.
+    # Only release 0.13 reads it.
     Column("asks_for_sellers", Boolean, nullable=True),
+    # The case's freeze was resolved once it was lost or refunded: all sellers share what it leaves unnamed.
+    Column("is_shared", Boolean, nullable=True),
     CheckConstraint("booked_as IN ('standing', 'withdrawn')", name="booked_as"),
     # The overdue scan retries these.
     Index("losses_waiting_idx", "waits_since", postgresql_where=text("waits_since IS NOT NULL")),
 )
 
-# What all sellers of a card order share because nobody has named one. Only operators' to-do list reads this.
+# The part of a cart's card loss that names no seller. It waits, as far as it is not dismissed.
 unnamed_losses = Table(
     "unnamed_losses",
     metadata,
     Column("payment_id", Uuid, primary_key=True),
     Column("amount_minor", BigInteger, nullable=False),
-    # How much of it operators have dismissed.
+    # How much of it all sellers share: by operators' decision, or as a release before 0.14 divided it.
     Column("dismissed_minor", BigInteger, nullable=False, server_default="0"),
     # A case that is part of it.
     Column("case_id", Text, nullable=True),
     moment("listed_at"),
+    # The amount of each `loss.unassigned`, oldest first.
+    Column("reported_minor", ARRAY(BigInteger), nullable=True),
+    # When a part of it first waited, and since when none does. Safeguarding reads them for past days.
+    moment("waited_since", nullable=True),
+    moment("waited_until", nullable=True),
     Index("unnamed_losses_open_idx", "listed_at", postgresql_where=text("amount_minor > dismissed_minor")),
 )
 

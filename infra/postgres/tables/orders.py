@@ -65,6 +65,9 @@ payments = Table(
     # What the provider's lines leave over: the buyer's surplus, or the shop's cost if negative. Null until
     # the order is first booked by its totals; see `ledger.cards.totals`.
     Column("card_rest_minor", BigInteger, nullable=True),
+    # The part of a card order's `missing_minor` that waits until its sellers are named. Null without a loss,
+    # and while a loss is divided as releases before 0.14 left it.
+    Column("undivided_minor", BigInteger, nullable=True),
     # A provider's reference is unique; also finds the order of a settlement's line.
     Index(
         "payments_provider_reference_key",

@@ -18,9 +18,10 @@ from accounting.cards.order_store import find_orders
 from accounting.cards.orders import CardOrder
 from accounting.errors import CommandFailed
 from accounting.journal.debts import lock_debts
+from accounting.journal.platform_balance import lock_platform_balance
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
-from ledger.cards.totals import decide_position
+from ledger.cards.division import decide_position
 from ledger.commission import fee_of_portion
 from ledger.ids import derive_id, refund_clawback_id
 from ledger.postings import PostingKind
@@ -52,10 +53,11 @@ from workers.payout.refunds.store import LockedRefund, lock_with_payment
 from workers.refusals import Refused
 
 
-def _lock_losses(work: UnitOfWork, payment_id: UUID) -> Losses:
-    """Lock a locked order's holds and the balances of the released ones."""
-    lock_holds_of_payments(work.connection, [payment_id])
-    losses = Losses(work, [payment_id])
+def _lock_losses(work: UnitOfWork, order: CardOrder) -> Losses:
+    """Lock a locked order's holds, its shop's platform balance and the balances of the released holds."""
+    lock_holds_of_payments(work.connection, [order.payment_id])
+    lock_platform_balance(work.connection, order.shop_id, order.currency)
+    losses = Losses(work, [order.payment_id])
     keys = [hold.key for hold in losses.released]
     lock_debts(work.connection, keys)
     lock_available(work.connection, keys)
@@ -78,7 +80,7 @@ class CancelRefund(RefundCommand):
         work = context.work
         context.require_shop(self.shop)
         refund, order = self._lock(work)
-        losses = _lock_losses(work, order.payment_id)
+        losses = _lock_losses(work, order)
         holds = losses.allocation.holds
         if refund.funded_at is None and (order.was_reversed or losses.released):
             raise CommandFailed("its order is not funded, so there is no money to return to the sellers")
@@ -99,6 +101,11 @@ class CancelRefund(RefundCommand):
             # A notice that stood for this refund now lacks its line. Queued before any release.
             request_case_update(work, order.payment_id)
         losses.save(were_ended)
+        if order.chargeback_minor or order.position.excess_minor:
+            # Its sellers have more left, and take over what the shop bore for lack of it.
+            rebook_orders(
+                work, lock_orders(work.connection, [(self.shop, order.order_id)], exclusive=True).values()
+            )
         resume_orders(work, [order.payment_id])
         emit_refund_failed(work, order, parts[0], cause_id, RefundState.CANCELLED.value)
         details = {"order": order.order_id, "amount": refund.amount_minor, "currency": refund.currency}
@@ -220,7 +227,7 @@ class CorrectCardOrder(Command):
             raise CommandFailed(
                 f"order {self.order} needs no correction: see `holdfast provider overcharges`"
             )
-        losses = _lock_losses(work, order.payment_id)
+        losses = _lock_losses(work, order)
         _restore_refunds(work, losses, order)
         booking = OrderBooking(work)
         cause = BookingCause(derive_id("corrected", order.payment_id), "correction", work.now)
@@ -344,9 +351,10 @@ class WithdrawLoss(_LossCommand):
 
 class DismissLoss(Command):
     """
-    Take a card order's loss that names no seller off the to-do list. All its sellers keep sharing it.
+    Let all sellers of a cart share its loss that names none of them, which ends the wait of their money.
 
-    It moves no money and ends no freeze, and the loss can still be assigned. A further loss is listed again.
+    Each bears a part in proportion to what they have left. The loss can still be assigned, and a further one
+    waits again.
     """
 
     policy = Policy("loss dismiss", Approval.ONE)
@@ -368,7 +376,10 @@ class DismissLoss(Command):
             raise CommandFailed(
                 f"shop {self.shop} has no listed loss of order {self.order}: see `holdfast loss list`"
             )
+        rebook_orders(context.work, [order])
+        if order.has_cases:
+            request_case_update(context.work, order.payment_id)
         details = {"order": self.order, "amount": amount_minor, "currency": order.currency}
         context.record("loss_dismissed", f"{self.shop}/{self.order}", details)
         shared = money(amount_minor, order.currency)
-        return Result(details, f"all sellers of order {self.order} keep sharing its loss of {shared}")
+        return Result(details, f"all sellers of order {self.order} share its loss of {shared}")

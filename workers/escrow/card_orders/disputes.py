@@ -8,12 +8,10 @@ assignment. A dispute from before release 0.6 has none, and directs nothing.
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from accounting.cards.order_store import find_orders
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import find_disputes_direct_since
 from infra.rabbitmq.topology import ESCROW_RELEASE
-from ledger.cards.totals import divide_awaited
 from ledger.ids import SellerId
 from schemas.disputes import DisputeOpened
 from workers.escrow.card_orders import store
@@ -75,7 +73,7 @@ def record_resolution(
     """Record a dispute's end. `excess_minor` has each seller of the resolution, and none if it is won."""
     if seller_ids is None:
         if order.has_cases:
-            # The end of a case's freeze decides whether operators are asked for that case's sellers.
+            # The end of a case's freeze may decide that all sellers share its loss.
             request_case_update(work, order.payment_id)
         return
     shares = [
@@ -84,19 +82,10 @@ def record_resolution(
     ]
     for share in (share for share in shares if share["seller_id"] in fees_minor):
         share["fee"] = fees_minor[share["seller_id"]]
-    if seller_ids and not shares:
-        card = find_orders(work.connection, [order.payment_id])[order.payment_id]
-        totals = card.requested_totals
-        unexplained_minor = store.find_unexplained_chargebacks(
-            work.connection,
-            order.payment_id,
-            standing_minor=sum(share.standing_minor for share in totals.shares),
-        )
+    if not shares:
+        # A rejected complaint takes no line. The audit still hashes its sellers.
         shares = [
-            DisputeShare(seller_id=seller_id, kind="won", amount=awaited_minor, until=until_minor)
-            for seller_id, (awaited_minor, until_minor) in divide_awaited(
-                totals, seller_ids, unexplained_minor
-            ).items()
+            DisputeShare(seller_id=seller_id, kind="won", amount=0, until=0) for seller_id in seller_ids
         ]
     _write(work, order, dispute_id, shares)
 

@@ -1,5 +1,5 @@
 """
-Divide a card order's chargeback among its sellers, as `ledger.cards.totals.divide_chargeback` decides.
+Divide a card order's chargeback among its sellers, as `ledger.cards.division` decides.
 
 Held and released money count alike, and each change is divided anew from the whole chargeback. The shares
 therefore depend neither on the order of events nor on the parts in which the provider reports them.
@@ -15,8 +15,8 @@ from accounting.cards.orders import CardOrder
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
+from ledger.cards.division import Division, divide_chargeback
 from ledger.cards.refunds import SellerLoss, divide_refunds
-from ledger.cards.totals import divide_chargeback
 from ledger.ids import SellerId
 from ledger.released_share import ReleasedShare
 from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
@@ -104,10 +104,15 @@ class Losses:
 
     def divide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> dict[UUID, int]:
         """Return each hold's share of a paid order's chargeback, once `refunds_minor` have left the holds."""
+        borne = self._decide(order, refunds_minor).borne_minor
+        return {
+            hold.hold_id: borne[hold.key.seller_id] for hold in self.allocation.holds_of[order.payment_id]
+        }
+
+    def _decide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> Division:
         holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
         rooms = {id_: self.room_minor(hold) - refunds_minor.get(id_, 0) for id_, hold in holds.items()}
-        shares = divide_chargeback(order.totals, order.position, rooms)
-        return {holds[seller_id].hold_id: share_minor for seller_id, share_minor in shares.items()}
+        return divide_chargeback(order.totals, order.position, rooms)
 
     def find_gain_minor(self, order: CardOrder) -> int:
         """Return by how much `allocate` would raise the sum of the sellers' held and withdrawable money."""
@@ -160,33 +165,30 @@ class Losses:
         """Bring each hold to its share of its paid order's chargeback. An order without holds waits."""
         work = self._work
         work.book_postings()
+        held = [order for order in orders if self.allocation.holds_of[order.payment_id]]
+        divisions = {order.payment_id: self._decide(order) for order in held}
         shares: dict[UUID, _ByKind] = {}
-        for order in orders:
-            shares |= self._divide_by_kind(order)
+        for order in held:
+            shares |= self._divide_by_kind(order, divisions[order.payment_id])
         # A booking never changes its kind, so that closed periods stay. It is reversed and made anew.
         self.lift({hold_id for hold_id, share in shares.items() if min(self._lacking(hold_id, share)) < 0})
         self._take(shares)
-        held = [order for order in orders if self.allocation.holds_of[order.payment_id]]
-        mark_card_chargebacks_allocated(
-            work.connection, {order.payment_id: order.chargeback_minor for order in held}
-        )
-        resume_orders(work, [order.payment_id for order in held])
-        update_unnamed_losses(work, held)
+        undivided = {payment_id: division.undivided_minor for payment_id, division in divisions.items()}
+        mark_card_chargebacks_allocated(work.connection, undivided)
+        resume_orders(work, list(divisions))
+        update_unnamed_losses(work, held, divisions)
 
-    def _divide_by_kind(self, order: CardOrder) -> dict[UUID, _ByKind]:
+    def _divide_by_kind(self, order: CardOrder, division: Division) -> dict[UUID, _ByKind]:
         """Return each hold's share of a paid order's chargeback, as a refund and the rest."""
-        shares = self.divide(order)
+        shares = division.borne_minor
         holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
-        losses = {
-            seller_id: SellerLoss(shares[hold.hold_id], *self._borne_by_kind(hold))
-            for seller_id, hold in holds.items()
+        losses = {id_: SellerLoss(shares[id_], *self._borne_by_kind(hold)) for id_, hold in holds.items()}
+        refunds = divide_refunds(
+            order.totals, losses, order.assignments, undivided_minor=division.undivided_minor
+        )
+        return {
+            hold.hold_id: _ByKind(refunds[id_], shares[id_] - refunds[id_]) for id_, hold in holds.items()
         }
-        refunds = divide_refunds(order.totals, losses, order.assignments)
-        by_kind = {}
-        for seller_id, hold in holds.items():
-            refunded_minor = refunds.get(seller_id, 0)
-            by_kind[hold.hold_id] = _ByKind(refunded_minor, shares[hold.hold_id] - refunded_minor)
-        return by_kind
 
     def _lacking(self, hold_id: UUID, share: _ByKind) -> _ByKind:
         """Return what a hold lacks of its share; negative if it bears too much of a kind."""

@@ -22,12 +22,11 @@ from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import AccountKind
-from ledger.cards.totals import decide_position
+from ledger.cards.division import decide_position
 from ledger.ids import derive_id
 from workers.business_keys import ShopCurrency
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.losses import Losses
-from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
@@ -78,8 +77,6 @@ def rebook_orders(work: UnitOfWork, orders: Collection[DisputedOrder]) -> None:
         if rebooking.book(order, is_requested=True):
             store.mark_booked(connection, order.shop_id, order.order_id, order.requested_totals.cases)
             continue
-        # Its sellers are named, even if their money cannot move yet.
-        update_unnamed_losses(work, [order])
         if order.requested_totals != order.totals:
             # What a refund has changed need not wait with them.
             rebooking.book(order, is_requested=False)
@@ -97,7 +94,7 @@ class _Rebooking:
         work = self._work
         totals = order.requested_totals if is_requested else order.totals
         after = structs.replace(order, totals=totals, position=decide_position(totals))
-        if after.position == order.position and not (order.chargeback_minor and totals != order.totals):
+        if after.position == order.position and not order.chargeback_minor:
             return True
         losses = Losses(work, [order.payment_id])
         if order.is_paid:

@@ -12,7 +12,6 @@ from sqlalchemy import Connection, text
 from sqlalchemy.dialects.postgresql import insert
 
 from accounting.facts import is_unfunded_sql
-from accounting.reconciliation.settlement_store import is_replaced_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import losses
@@ -29,9 +28,10 @@ class DisputeShare(TypedDict):
 
     seller_id: SellerId
     kind: Literal["open", "won", "lost"]
-    # Open: the split. Won: what awaited reversal. Lost: what the resolution asked beyond the seller's rest.
+    # Open: the split. Lost: what the resolution asked beyond the seller's rest. Won: 0, or in rows from
+    # before release 0.14 the chargeback that awaited its reversal.
     amount: int
-    # Won: the sum of the order's chargeback reversals once the awaited one has arrived.
+    # Won: only release 0.13 reads it.
     until: NotRequired[int]
     # Lost: the fee that the resolution named. Only the audit reads it.
     fee: NotRequired[int]
@@ -47,8 +47,8 @@ class Loss:
     is_waiting: bool
     dispute_shares: list[DisputeShare] | None
     case: Case | None
-    # False for a case that began before release 0.13 was finalized.
-    asks_for_sellers: bool
+    # All sellers share what its case leaves unnamed.
+    is_shared: bool
 
     @property
     def is_assigned_or_withdrawn(self) -> bool:
@@ -70,7 +70,7 @@ def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[
             is_waiting=row.waits_since is not None,
             dispute_shares=row.dispute_shares,
             case=row.card_case and convert(row.card_case, Case),
-            asks_for_sellers=bool(row.asks_for_sellers),
+            is_shared=bool(row.is_shared),
         )
         for row in connection.execute(losses.select().filter_by(shop_id=shop_id, order_id=order_id))
     }
@@ -86,14 +86,10 @@ def write_loss(
     )
 
 
-def write_case(
-    connection: Connection, shop_id: ShopId, order_id: OrderId, case: Case, *, asks_for_sellers: bool
-) -> None:
+def write_case(connection: Connection, shop_id: ShopId, order_id: OrderId, case: Case) -> None:
     """Store a case as its notices state it. Only `mark_booked` adds what is assigned of it."""
     stated = {name: value for name, value in to_builtins(case).items() if name != "assigned_minor"}
-    write_loss(
-        connection, shop_id, order_id, case.case_id, card_case=stated, asks_for_sellers=asks_for_sellers
-    )
+    write_loss(connection, shop_id, order_id, case.case_id, card_case=stated, asks_for_sellers=True)
 
 
 def mark_waiting(connection: Connection, shop_id: ShopId, order_id: OrderId, *, now: datetime) -> bool:
@@ -144,39 +140,6 @@ def find_orders_to_rebook(connection: Connection, payment_ids: Collection[UUID])
         {"ids": uuid_array(payment_ids)},
     )
     return [(row.shop_id, row.order_id) for row in rows]
-
-
-def find_unexplained_chargebacks(connection: Connection, payment_id: UUID, *, standing_minor: int) -> int:
-    """
-    Return an order's unreversed chargebacks beyond its resolutions and standing shares; minor units.
-
-    Deductions that are reported but not booked yet count. Refund lines without a request use up resolutions
-    and shares first.
-    """
-    query = text(f"""
-        SELECT lines.charged_back - greatest(
-                   0, asked.resolved + :standing - greatest(0, lines.refunded - asked.requested))
-        FROM payments AS p
-        CROSS JOIN LATERAL (
-            SELECT coalesce(-sum(gross_minor) FILTER (WHERE kind IN ('chargeback', 'chargeback_reversal')), 0)
-                       AS charged_back,
-                   coalesce(-sum(gross_minor) FILTER (WHERE kind IN ('refund', 'refund_reversal')), 0)
-                       AS refunded
-            FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
-            JOIN providers AS v ON v.provider = s.provider
-            WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference) AND NOT l.is_for_shop
-              AND (l.state = 'applied' OR l.gross_minor < 0 AND NOT {is_replaced_sql("s", "v")})
-        ) AS lines
-        CROSS JOIN LATERAL (
-            SELECT coalesce(sum(minor) FILTER (WHERE origin = 'dispute'), 0) AS resolved,
-                   coalesce(sum(minor) FILTER (WHERE origin = 'refund'), 0) AS requested
-            FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-            CROSS JOIN LATERAL (SELECT part.amount_minor - part.cancelled_minor AS minor) AS accepted
-            WHERE (r.shop_id, r.order_id) = (p.shop_id, p.order_id)
-        ) AS asked
-        WHERE p.payment_id = :id
-    """)
-    return max(0, int(connection.execute(query, {"id": payment_id, "standing": standing_minor}).scalar_one()))
 
 
 def count_bookings(connection: Connection, payment_id: UUID) -> int:

@@ -2,10 +2,11 @@
 A refund that takes over a card order's chargeback, because the provider reported the same money first.
 
 The named sellers get their share of the chargeback back, the refund is booked like any other, and what is
-left of the chargeback is divided again. All of it happens in the refund's transaction.
+left of the chargeback is divided again. All of it happens in the refund's transaction. A refund takes over
+only its own lines: after a dispute of 20.00, a request of 20.00 costs its seller another 20.00.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from uuid import UUID
 
@@ -14,15 +15,18 @@ from accounting.cards.orders import CardOrder
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
+from ledger.cards.division import decide_position
 from ledger.ids import SellerId, derive_id
 from ledger.released_share import ReleasedShare
 from ledger.states import HoldState
+from schemas.reasons import Reason
 from workers.escrow.card_orders.losses import Losses, SellerAndFee
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundOf
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import mark_backing, write_refunded
 from workers.payment.settlements.order_booking import BookingCause, OrderBooking
+from workers.refusals import Refused
 
 
 def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder) -> Takeover | None:
@@ -65,6 +69,13 @@ class Takeover:
         """Return what is refundable of a released hold without the chargeback."""
         return self._losses.lifted_share(self._losses.allocation.holds[hold_id])
 
+    def refuse_request(self, asked_minor: Mapping[SellerId, int]) -> Refused | None:
+        """Refuse a request that its sellers cannot bear beside the losses that it does not take over."""
+        after = self._card.with_refund(asked_minor, is_resolution=False)
+        if decide_position(after.totals).excess_minor <= decide_position(self._card.totals).excess_minor:
+            return None
+        return Refused(Reason.NOT_REFUNDABLE, "refunds: the provider has already deducted this money")
+
     def find_returned_fees_minor(self, parts: Sequence[RefundOf]) -> int:
         """Return the fees that the chargeback has cost the shop, and that the refund can therefore use."""
         returned_minor = sum(self._losses.find_returned(hold).fee_minor for hold in self._losses.released)
@@ -75,7 +86,7 @@ class Takeover:
         """Return what the rest of the chargeback takes from the seller and the fee of each released hold."""
         asked = _by_seller(parts)
         part_of = {part.hold.hold_id: part for part in parts}
-        amounts = self._losses.divide(self._card.with_refund(asked), asked)
+        amounts = self._losses.divide(self._card.with_refund(asked, is_resolution=False), asked)
         retaken = {}
         for hold in self._losses.released:
             share = self._losses.lifted_share(hold)
@@ -110,13 +121,13 @@ class Takeover:
         """Give the sellers that the refund names their share of the chargeback back."""
         self._losses.lift({part.hold.hold_id for part in parts})
 
-    def finish(self, refund_key: UUID, parts: Sequence[RefundOf]) -> None:
+    def finish(self, refund_key: UUID, parts: Sequence[RefundOf], *, is_resolution: bool) -> None:
         """Settle the refund that was booked since `lift_chargeback`, and divide the remaining chargeback."""
         work = self._work
         card = self._card
         working_set = self._working_set
         self._write_holds()
-        after = card.with_refund(_by_seller(parts))
+        after = card.with_refund(_by_seller(parts), is_resolution=is_resolution)
         booking = OrderBooking(work)
         cause = BookingCause(derive_id("takeover", refund_key), "refund", work.now)
         booking.rebook(card, after.totals, cause, offset_to=after.position)

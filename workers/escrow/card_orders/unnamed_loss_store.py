@@ -13,51 +13,57 @@ from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import unnamed_losses
 
 _U: Final = unnamed_losses.c
-_CARTS: Final = text(f"""
-    SELECT payment_id, bool_or(state = 'released') AS is_released
-    FROM ({lookup_sql("holds", "payment_id, state", {"payment_id": "CAST(:ids AS uuid[])"})}) AS h
-    GROUP BY payment_id HAVING count(*) > 1
-""")
+_LOSSES: Final = text(lookup_sql("unnamed_losses", "*", {"payment_id": "CAST(:ids AS uuid[])"}))
 
 
-class ListedLoss(NamedTuple):
-    """What operators are asked about an order; 0 minor units if nothing."""
+class UnnamedLoss(NamedTuple):
+    """The columns of `unnamed_losses` that follow from an order's division."""
 
     payment_id: UUID
     amount_minor: int
+    dismissed_minor: int
     case_id: str | None
+    reported_minor: list[int]
 
 
-def find_carts(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, bool]:
-    """Return those of the orders that have several sellers, each with whether a hold of it is released."""
-    rows = connection.execute(_CARTS, {"ids": uuid_array(payment_ids)})
-    return {row.payment_id: row.is_released for row in rows}
-
-
-def write_losses(connection: Connection, losses: Collection[ListedLoss], *, now: datetime) -> None:
-    """Store each order's amount. A dismissal covers no more than is left, so a new loss is listed again."""
-    if ended_ids := [loss.payment_id for loss in losses if not loss.amount_minor]:
-        connection.execute(
-            text("""
-                UPDATE unnamed_losses SET amount_minor = 0, dismissed_minor = 0
-                WHERE payment_id = ANY(CAST(:ids AS uuid[]))
-            """),
-            {"ids": uuid_array(ended_ids)},
+def find_losses(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, UnnamedLoss]:
+    return {
+        row.payment_id: UnnamedLoss(
+            payment_id=row.payment_id,
+            amount_minor=row.amount_minor,
+            dismissed_minor=row.dismissed_minor,
+            case_id=row.case_id,
+            reported_minor=row.reported_minor or [],
         )
-    if rows := [loss._asdict() | {"listed_at": now} for loss in losses if loss.amount_minor]:
-        statement = insert(unnamed_losses)
-        new = statement.excluded
-        changes = {
-            "amount_minor": new.amount_minor,
-            "dismissed_minor": func.least(_U.dismissed_minor, new.amount_minor),
-            "case_id": new.case_id,
-            "listed_at": case((_U.amount_minor > _U.dismissed_minor, _U.listed_at), else_=new.listed_at),
-        }
-        connection.execute(statement.on_conflict_do_update(index_elements=["payment_id"], set_=changes), rows)
+        for row in connection.execute(_LOSSES, {"ids": uuid_array(payment_ids)})
+    }
+
+
+def write_losses(connection: Connection, losses: Collection[UnnamedLoss], *, now: datetime) -> None:
+    """Store each order's amounts, and when its wait has begun or ended."""
+    if not losses:
+        return
+    rows = []
+    for loss in losses:
+        waited_since = now if loss.amount_minor > loss.dismissed_minor else None
+        rows.append(loss._asdict() | {"listed_at": now, "waited_since": waited_since})
+    statement = insert(unnamed_losses)
+    new = statement.excluded
+    was_listed = _U.amount_minor > _U.dismissed_minor
+    changes = {name: new[name] for name in UnnamedLoss._fields if name != "payment_id"}
+    times = {
+        "listed_at": case((was_listed, _U.listed_at), else_=new.listed_at),
+        "waited_since": func.coalesce(_U.waited_since, new.waited_since),
+        "waited_until": case(
+            (new.waited_since.is_(None) & _U.waited_since.is_not(None), func.coalesce(_U.waited_until, now))
+        ),
+    }
+    upsert = statement.on_conflict_do_update(index_elements=["payment_id"], set_=changes | times)
+    connection.execute(upsert, rows)
 
 
 def dismiss_loss(connection: Connection, payment_id: UUID) -> int | None:
-    """Take an order off the list, and return its amount in minor units; None if it is not listed."""
+    """Let all sellers share an order's listed loss; return its minor units, or None if none is listed."""
     listed = update(unnamed_losses).where(_U.payment_id == payment_id, _U.amount_minor > _U.dismissed_minor)
     dismissed = listed.values(dismissed_minor=_U.amount_minor).returning(_U.amount_minor)
     return connection.execute(dismissed).scalar_one_or_none()

@@ -1,48 +1,55 @@
-"""
-Keep operators' list of the card losses that all sellers of a cart share because nobody has named one.
+"""Ask the shop, and operators, whose loss it is while a part of a cart's loss names no seller."""
 
-A case's freeze asks the shop instead, while it holds all of the order's money.
-"""
-
-from collections.abc import Collection, Iterable, Mapping
-
-from sqlalchemy import Connection
+from collections.abc import Collection, Mapping
+from uuid import UUID
 
 from accounting.cards.orders import CardOrder
 from accounting.journal.unit_of_work import UnitOfWork
-from ledger.cards.totals import find_unnamed_loss
-from workers.escrow.card_orders import store, unnamed_loss_store
-from workers.escrow.card_orders.store import Loss
-from workers.escrow.card_orders.unnamed_loss_store import ListedLoss
-from workers.escrow.disputes.case_store import CaseFreeze, find_freezes
+from ledger.cards.division import Division
+from ledger.cards.own_refunds import split_cases
+from ledger.event_ids import loss_unassigned_id
+from schemas.outgoing import LossUnassigned
+from workers.escrow.card_orders import unnamed_loss_store as store
+from workers.escrow.card_orders.unnamed_loss_store import UnnamedLoss
 
 
-def find_exempt_cases(losses: Mapping[str, Loss], freezes: Iterable[CaseFreeze]) -> set[str]:
-    """Return the cases that need no seller: those from before release 0.13, and those that all may share."""
-    older_ids = {case_id for case_id, loss in losses.items() if loss.case and not loss.asks_for_sellers}
-    return older_ids | {freeze.case_id for freeze in freezes if freeze.is_shared_by_decision}
+def update_unnamed_losses(
+    work: UnitOfWork, orders: Collection[CardOrder], divisions: Mapping[UUID, Division]
+) -> None:
+    """
+    Store what names nobody of each locked order's loss, and emit `loss.unassigned` if the wait has changed.
+
+    A decision that all share it covers no more than is left of it, so a further loss waits again.
+    """
+    stored = store.find_losses(work.connection, divisions)
+    changed = []
+    for order in orders:
+        division = divisions[order.payment_id]
+        known = stored.get(order.payment_id)
+        if not (known or division.unnamed_minor):
+            continue
+        reported = known.reported_minor if known else []
+        if division.undivided_minor != (reported[-1] if reported else 0):
+            _emit_unassigned(work, order, division.undivided_minor, number=len(reported))
+            reported = [*reported, division.undivided_minor]
+        loss = UnnamedLoss(
+            payment_id=order.payment_id,
+            amount_minor=division.unnamed_minor,
+            dismissed_minor=division.unnamed_minor - division.undivided_minor,
+            case_id=_find_case_id(order),
+            reported_minor=reported,
+        )
+        if loss != known:
+            changed.append(loss)
+    store.write_losses(work.connection, changed, now=work.now)
 
 
-def update_unnamed_losses(work: UnitOfWork, orders: Collection[CardOrder]) -> None:
-    """List or unlist locked card orders, after their lines, their losses or their freezes have changed."""
-    connection = work.connection
-    carts = unnamed_loss_store.find_carts(connection, [order.payment_id for order in orders])
-    if not carts:
-        return
-    listed = [
-        _find_listed_loss(connection, order, is_released=carts[order.payment_id])
-        for order in orders
-        if order.payment_id in carts and order.follows_totals
-    ]
-    unnamed_loss_store.write_losses(connection, listed, now=work.now)
+def _emit_unassigned(work: UnitOfWork, order: CardOrder, amount_minor: int, *, number: int) -> None:
+    unassigned = LossUnassigned(order_id=order.order_id, amount=amount_minor, currency=order.currency)
+    work.emit(loss_unassigned_id(order.payment_id, number, amount_minor), order.shop_id, unassigned)
 
 
-def _find_listed_loss(connection: Connection, order: CardOrder, *, is_released: bool) -> ListedLoss:
-    exempt_ids: set[str] = set()
-    if order.requested_cases:
-        freezes = find_freezes(connection, order.shop_id, order.order_id)
-        exempt_ids = find_exempt_cases(store.find_losses(connection, order.shop_id, order.order_id), freezes)
-        if not is_released:
-            exempt_ids.update(freeze.case_id for freeze in freezes if freeze.is_open)
-    loss = find_unnamed_loss(order.requested_totals, exempt_ids)
-    return ListedLoss(order.payment_id, loss.amount_minor, case_id=next(iter(loss.case_ids), None))
+def _find_case_id(order: CardOrder) -> str | None:
+    """Return a case that lacks sellers, if there is one."""
+    case_ids = (parts.case.case_id for parts in split_cases(order.totals) if parts.unnamed_minor)
+    return next((case_id for case_id in case_ids if case_id not in order.totals.shared_case_ids), None)

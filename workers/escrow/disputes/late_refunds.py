@@ -119,6 +119,8 @@ def evaluate_refund(
     )
     if isinstance(of_held, Refused):
         return of_held
+    if takeover and (refused := takeover.refuse_request(asked)):
+        return refused
     of_held = name_fees(of_held, asked, fees)
     if not released:
         return of_held

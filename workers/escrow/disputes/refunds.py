@@ -161,7 +161,7 @@ def give_back_parts(
         )
         _emit_refunded(work, row, part, by_operators=working_set.by_operators)
     if takeover:
-        takeover.finish(row.refund_key, decision.parts)
+        takeover.finish(row.refund_key, decision.parts, is_resolution=origin != "refund")
     elif row.state == "ready":
         work.command(PAYOUT_BANK, SubmitRefund(refund_keys=(row.refund_key,)))
     record_advances(work, order, decision.parts)

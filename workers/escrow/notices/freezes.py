@@ -24,7 +24,6 @@ from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState, HoldState
 from schemas.outgoing import DisputeAccepted
 from workers.escrow.card_orders.store import Loss
-from workers.escrow.card_orders.unnamed_losses import find_exempt_cases
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.case_store import CaseFreeze
 from workers.escrow.disputes.decisions import ProtectedHold
@@ -62,9 +61,7 @@ def update_freezes(
     # An emptied hold counts: a reversal, or a refund's cancellation, fills it again.
     holds = [hold for hold in working_set.holds_of(order) if hold.state not in _ENDED]
     freezes = case_store.find_freezes(connection, order.shop_id, order.order_id)
-    freezing = _find_freezing(
-        connection, order, working_set.holds_of(order), notices, losses, freezes=freezes
-    )
+    freezing = _find_freezing(connection, order, working_set.holds_of(order), notices, losses)
     ended: list[CaseFreeze] = []
     for case_id, last in {notice.case_id: notice for notice in notices}.items():
         wanted = [hold for hold in holds if hold.seller_id in freezing.sellers[case_id]]
@@ -99,21 +96,13 @@ def _find_freezing(
     holds: Collection[ProtectedHold],
     notices: Sequence[Notice],
     losses: Mapping[str, Loss],
-    *,
-    freezes: Collection[CaseFreeze],
 ) -> _Freezing:
     """Return the cases that freeze. A notice that waits can only add to them."""
     cards = find_orders(connection, [order.payment_id])
     card = cards[order.payment_id]
     outlook = find_outlooks(connection, cards)[order.payment_id]
-    refunded = {
-        hold.seller_id: hold.refunded_minor - hold.taken_back_minor
-        for hold in holds
-        if hold.state not in _ENDED
-    }
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
     replaced = {id_: loss.standing_shares for id_, loss in losses.items() if loss.is_assigned_or_withdrawn}
-    exempt_ids = find_exempt_cases(losses, freezes)
     freezing = _Freezing()
     for counted in (notices, [notice for notice in notices if notice.is_applied]):
         cases = [
@@ -121,9 +110,8 @@ def _find_freezing(
             for case in decide_cases(counted, splits, order.currency)
         ]
         totals = card.with_cases(cases)
-        unsettled = find_freezing(totals, outlook, refunded)
-        unnamed = find_unnamed(totals, outlook, refunded)
-        unnamed = [case for case in unnamed if case.case_id not in exempt_ids]
+        unsettled = find_freezing(totals, outlook)
+        unnamed = find_unnamed(totals, outlook)
         freezing.unsettled_ids.update(case.case_id for case in unsettled)
         if counted is notices:
             freezing.unnamed_ids.update(case.case_id for case in unnamed)

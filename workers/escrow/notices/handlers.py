@@ -13,11 +13,10 @@ from functools import partial
 from typing import Final
 from uuid import UUID
 
-from accounting.cards.order_store import find_orders
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
-from ledger.cards.cases import CaseKind, CaseOutcome
+from ledger.cards.cases import CaseOutcome
 from ledger.cards.notices import began_with_other_events, decide_cases, find_naming_notice, find_stranger
 from ledger.ids import SellerId, key_id
 from schemas.notices import NoticeReported
@@ -26,7 +25,6 @@ from schemas.reasons import Reason
 from workers.business_keys import OrderKey
 from workers.escrow.card_orders import store as loss_store
 from workers.escrow.card_orders.rebooking import rebook_orders
-from workers.escrow.card_orders.unnamed_losses import update_unnamed_losses
 from workers.escrow.disputes import case_store
 from workers.escrow.disputes import store as dispute_store
 from workers.escrow.disputes.decisions import ProtectedHold
@@ -134,10 +132,6 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
     rebook_orders(work, [order_cases.order for order_cases in cases.values() if order_cases.write_cases()])
     for order_cases in cases.values():
         order_cases.update_freezes()
-    # An order without a loss has nothing to list, and its reversal has unlisted it.
-    reduced_ids = [order.payment_id for order in orders.values() if order.is_reduced_card]
-    if reduced_ids:
-        update_unnamed_losses(work, find_orders(connection, reduced_ids).values())
     return cases
 
 
@@ -148,7 +142,6 @@ class _OrderCases:
         self._work = work
         self.order = order
         self._splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
-        self._refunded_ids = {hold.seller_id for hold in holds if hold.refunded_minor > hold.taken_back_minor}
         connection = work.connection
         store.attach_notices(connection, order)
         self._is_active = store.is_shop_active(connection, order.shop_id)
@@ -157,6 +150,7 @@ class _OrderCases:
         self.losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
         # A suspended shop's case has only its freeze.
         freezes = case_store.find_freezes(connection, order.shop_id, order.order_id)
+        self._shared_ids = {freeze.case_id for freeze in freezes if freeze.is_shared_by_decision}
         known_ids = {freeze.case_id for freeze in freezes}
         known_ids.update(id_ for id_, loss in self.losses.items() if loss.case)
         other_ids = {id_ for id_, loss in self.losses.items() if loss.case is None}
@@ -180,12 +174,18 @@ class _OrderCases:
             if case.case_id not in self.losses or self.losses[case.case_id].case != case
         ]
         for case in changed:
-            known = self.losses.get(case.case_id)
-            asks = known.asks_for_sellers if known and known.case else True
-            loss_store.write_case(work.connection, order.shop_id, order.order_id, case, asks_for_sellers=asks)
-        if changed:
-            loss_store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)
-        return bool(changed)
+            loss_store.write_case(work.connection, order.shop_id, order.order_id, case)
+        decided_ids = [
+            case_id
+            for case_id, loss in self.losses.items()
+            if case_id in self._shared_ids and not loss.is_shared
+        ]
+        for case_id in decided_ids:
+            loss_store.write_loss(work.connection, order.shop_id, order.order_id, case_id, is_shared=True)
+        if not (changed or decided_ids):
+            return False
+        loss_store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)
+        return True
 
     def update_freezes(self) -> None:
         self._unnamed_ids = update_freezes(self._work, self.order, self.notices, self.losses)
@@ -220,11 +220,6 @@ class _OrderCases:
         naming = find_naming_notice(notices, self._splits_minor)
         if naming is None or _proportions(naming.shares) != _proportions(shares):
             return "a later notice has replaced them, and a repeat changes nothing"
-        if CaseKind(data.kind) is CaseKind.REFUND and (refunded := self._refunded_ids & shares.keys()):
-            return (
-                f"{min(refunded)} has a declared refund. If this notice reports it, send `loss.withdrawn`"
-                " with the case's id, or that seller may bear another refund too"
-            )
         return None
 
 
@@ -233,8 +228,8 @@ def _describe_unnamed(loss: loss_store.Loss | None) -> str:
     if loss and loss.is_assigned_or_withdrawn:
         remedy = "Send `loss.assigned` for the rest, under a new `loss_id`"
     return (
-        "shares: all or part of this loss names no seller, so all sellers bear that, and their held money"
-        f" stays frozen. {remedy}, or accept the division by resolving the case's freeze without refunds"
+        "shares: all or part of this loss names no seller, so the money of all sellers waits."
+        f" {remedy}, or let all share it by resolving the case's freeze without refunds"
     )
 
 

@@ -11,9 +11,10 @@ from uuid import UUID
 from msgspec import Struct
 from sqlalchemy import Connection, select, text, update
 
-from accounting.facts import is_funded_sql
+from accounting.facts import credited_sql, is_funded_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
+from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, has_key_sql
 from infra.postgres.references import comparable_sql, prefixes_sql
 from infra.postgres.tables import payments
@@ -346,6 +347,10 @@ def write_card_positions(connection: Connection, changes: Sequence[CardPosition]
                 -- Differs from the chargeback until the escrow worker has divided that among the sellers.
                 shared_minor = CASE WHEN given.minor = 0 THEN 0
                                     WHEN charged_back_at IS NOT NULL THEN amount_minor ELSE shared_minor END,
+                -- A new loss. An earlier release's is known by its null until it is divided again.
+                undivided_minor = CASE WHEN given.is_paid AND given.minor < amount_minor AND shared_minor = 0
+                                            AND charged_back_at IS NULL AND {Gate.RELEASE_0_14.sql}
+                                       THEN coalesce(undivided_minor, 0) ELSE undivided_minor END,
                 {"settled_by = coalesce(given.credit_id, settled_by)," if has_credits else ""}
                 card_rest_minor = given.rest
             FROM unnest(CAST(:payments AS uuid[]), CAST(:paid AS boolean[]), CAST(:minors AS bigint[]),
@@ -364,15 +369,17 @@ def write_card_positions(connection: Connection, changes: Sequence[CardPosition]
     )
 
 
-def mark_card_chargebacks_allocated(connection: Connection, chargebacks_minor: Mapping[UUID, int]) -> None:
-    """Record the chargebacks that these card payments' sellers now bear, according to their totals."""
+def mark_card_chargebacks_allocated(connection: Connection, undivided_minor: Mapping[UUID, int]) -> None:
+    """Record that these card payments' sellers bear their chargebacks, except for these amounts."""
     connection.execute(
         text(f"""
-            UPDATE payments SET shared_minor = given.minor, card_rest_minor = coalesce(card_rest_minor, 0)
+            UPDATE payments SET shared_minor = amount_minor - {credited_sql("payments")} - given.minor,
+                undivided_minor = CASE WHEN {Gate.RELEASE_0_14.sql} THEN given.minor END,
+                card_rest_minor = coalesce(card_rest_minor, 0)
             FROM unnest(CAST(:ids AS uuid[]), CAST(:minors AS bigint[])) AS given(payment_id, minor)
             WHERE {has_key_sql("payments.payment_id", "given.payment_id")}
         """),
-        {"ids": uuid_array(chargebacks_minor), "minors": list(chargebacks_minor.values())},
+        {"ids": uuid_array(undivided_minor), "minors": list(undivided_minor.values())},
     )
 
 

@@ -14,7 +14,8 @@ from typing import Final
 from uuid import UUID
 
 from accounting.cards.orders import CardOrder
-from ledger.cards.totals import Position, decide_position
+from ledger.cards.division import decide_position
+from ledger.cards.totals import Position
 from ledger.states import LineState
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.cover import Cover

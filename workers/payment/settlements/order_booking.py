@@ -17,7 +17,8 @@ from accounting.cards.orders import CardOrder
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
-from ledger.cards.totals import Position, Totals, decide_position, find_deductions, overpaid_minor
+from ledger.cards.division import decide_position
+from ledger.cards.totals import Position, Totals, overpaid_minor
 from ledger.event_ids import EventKind, RefundOutcome, refund_outcome_id, surplus_changed_id
 from ledger.ids import SellerId, derive_id, refund_part_id
 from ledger.postings import Posting, PostingKind
@@ -401,20 +402,26 @@ def _is_loss_moved(before: Totals, after: Totals) -> bool:
     A won dispute's reversal does, and so does a line of another kind, since cases take from their own kind.
     Beside a chargeback, any line may also change how much of the loss counts as a refund.
     """
-    if (before.charged_back_minor or after.charged_back_minor) and (
-        after.deducted_minor != before.deducted_minor or after.charged_back_minor != before.charged_back_minor
-    ):
-        return True
-    if after.cases and find_deductions(after) != find_deductions(before):
-        return True
-    return bool(after.shares) and after.reversed_minor != before.reversed_minor
+    if before.charged_back_minor or after.charged_back_minor or after.cases or after.shares:
+        return _sum_lines(before) != _sum_lines(after)
+    return False
+
+
+def _sum_lines(totals: Totals) -> tuple[int, ...]:
+    reversals = totals.reversed_minor, totals.refund_reversed_minor
+    return totals.refunded_minor, totals.charged_back_minor, totals.surplus_minor, *reversals
 
 
 def _has_refund_failed(before: Totals, after: Totals) -> bool:
     """Return whether refunds reopen for another reason than lost funding or the capture of a missing part."""
     fully_captured_minor = max(before.paid_minor, after.amount_minor)
-    paid_minor = min(after.paid_minor, fully_captured_minor)
-    captured = structs.replace(after, paid_minor=paid_minor, deducted_minor=before.deducted_minor)
+    # With the earlier deductions, so that a refund whose line a case has taken does not count as failed.
+    captured = structs.replace(
+        after,
+        paid_minor=min(after.paid_minor, fully_captured_minor),
+        deducted_minor=before.deducted_minor,
+        charged_back_minor=before.charged_back_minor,
+    )
     return after.is_paid and decide_position(after).settled_minor < decide_position(captured).settled_minor
 
 

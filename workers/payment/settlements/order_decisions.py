@@ -13,7 +13,8 @@ from uuid import UUID
 from msgspec import Struct
 
 from accounting.cards.orders import CardOrder, LineIdentity, add_lines, find_chargeback
-from ledger.cards.totals import Totals, decide_position
+from ledger.cards.division import decide_position
+from ledger.cards.totals import Totals
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.records import StoredLine
 

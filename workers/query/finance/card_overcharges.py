@@ -7,7 +7,7 @@ from sqlalchemy import Connection, text
 
 from accounting.cards.order_store import find_orders
 from accounting.cards.orders import CardOrder
-from ledger.cards.totals import decide_position
+from ledger.cards.division import decide_position
 from ledger.ids import ShopId
 from workers.payment.settlements.store import find_paired_reversals
 

@@ -412,7 +412,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'order'",
         shop="p.shop_id",
         id="p.order_id",
-        amount="u.amount_minor",
+        amount="u.amount_minor - u.dismissed_minor",
         currency="p.currency",
         detail="coalesce('card case ' || u.case_id, 'no notice has reported it')",
         target=_object(shop="p.shop_id", order="p.order_id", loss="u.case_id"),

@@ -20,7 +20,7 @@ OPEN_UNNAMED_LOSSES: Final = f"""
 
 @dataclass(frozen=True, slots=True)
 class UnnamedLoss:
-    """`amount` is what all sellers of the order share, in minor units. Without a notice, it has no `case`."""
+    """`amount` is what waits to be divided, in minor units. Without a notice, it has no `case`."""
 
     since: datetime
     shop: ShopId
@@ -36,7 +36,7 @@ def find_unnamed_losses(
     """Return the open ones, oldest first."""
     query = text(f"""
         SELECT u.listed_at AS since, p.shop_id AS shop, p.order_id AS "order", u.case_id AS "case",
-               u.amount_minor AS amount, p.currency
+               u.amount_minor - u.dismissed_minor AS amount, p.currency
         FROM {OPEN_UNNAMED_LOSSES} AND p.shop_id = coalesce(:shop, p.shop_id)
         ORDER BY u.listed_at, u.payment_id LIMIT :limit OFFSET :offset
     """)

@@ -18,6 +18,7 @@ from ledger.event_ids import (
     RefundOutcome,
     dispute_answer_id,
     dispute_event_id,
+    loss_unassigned_id,
     possible_event_ids,
     refund_outcome_id,
     surplus_changed_id,
@@ -153,6 +154,12 @@ _LOSSES: Final = """
       AND (shared.sellers IS NOT NULL OR coalesce(l.withdrawn_at, l.waits_since) IS NOT NULL)
     ORDER BY l.assigned_at, l.loss_id
 """
+_UNNAMED_LOSSES: Final = """
+    SELECT u.payment_id, u.amount_minor - u.dismissed_minor AS amount_minor, p.currency, u.reported_minor,
+           u.waited_since, u.waited_until
+    FROM unnamed_losses AS u JOIN payments AS p USING (payment_id)
+    WHERE u.payment_id = ANY(CAST(:payments AS uuid[])) AND u.waited_since IS NOT NULL
+"""
 _DISPUTES: Final = f"""
     SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at, case_id,
            awaits_line_since, nullif(resolution_hash = '', false) AS ended_by_case,
@@ -261,6 +268,7 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
     lines = read(_SETTLEMENT_LINES)
     adjustments = read(_CARD_ADJUSTMENTS)
     losses = read(_LOSSES)
+    unnamed = read(_UNNAMED_LOSSES) if lines else []
     notices = read_order_notices(connection, keys["payments"])
     postponements = read(_POSTPONEMENTS) if any("postponed_by" in hold for hold in holds) else []
     return {
@@ -268,6 +276,7 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
         **({"settlement_lines": lines, "card_movements": read(_CARD_MOVEMENTS)} if lines else {}),
         **({"card_adjustments": adjustments} if adjustments else {}),
         **({"losses": losses} if losses else {}),
+        **({"unnamed_losses": unnamed} if unnamed else {}),
         **({"card_notices": notices} if notices else {}),
         "bank_credits": credits_,
         "bank_debits": debits,
@@ -391,6 +400,11 @@ def _other_event_ids(
     ids += [derive_id(kind, cause) for cause in matches.booked for kind in _OF_MATCHES]
     ids += [derive_id(EventKind.ORDER_UNFUNDED, cause) for cause in matches.undone]
     ids += _surplus_ids(states)
+    ids += [
+        loss_unassigned_id(row["payment_id"], number, amount_minor)
+        for row in states.get("unnamed_losses", ())
+        for number, amount_minor in enumerate(row["reported_minor"])
+    ]
     ids += [
         loss_answer_id(type_, shop_id, order_id, row["loss_id"])
         for type_ in ("loss.assigned", "loss.withdrawn")

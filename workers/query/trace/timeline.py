@@ -27,7 +27,7 @@ WAITS: Final[Mapping[str, str]] = {
     Why.PROVIDER_FEE: "the shop's platform balance does not cover the provider's fees",
     Why.PROVIDER_DEDUCTION: "the shop's platform balance does not cover a provider's reserve or deduction",
     Why.CHARGED_BACK: "the bank reversed the credit, and no new one has arrived",
-    Why.BANK_DEBIT: "an unresolved bank debit may concern it",
+    Why.BANK_DEBIT: "an unresolved bank debit may concern it, or its card loss names no seller",
     Why.DISPUTED: "a dispute is open",
     Why.DELIVERY: "no delivery has been reported",
     Why.EXPOSURE: "its shop has reached its exposure limit",
@@ -553,6 +553,10 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     "card_movements": (("moved_at", "order {what}"),),
     "card_adjustments": (("booked_at", ""),),
     "card_notices": (("received_at", "notice of card {kind} {case_id}: {outcome}"),),
+    "unnamed_losses": (
+        ("waited_since", "a card loss names no seller, and waits"),
+        ("waited_until", "no card loss waits for its sellers any more"),
+    ),
     "losses": (
         ("assigned_at", "loss {loss_id} assigned to {sellers}"),
         ("withdrawn_at", "loss {loss_id} withdrawn"),

@@ -6,9 +6,10 @@ from msgspec import structs
 
 from accounting.cards.orders import add_lines
 from ledger.cards.cases import Case, CaseKind, CaseOutcome, deduct_assignments
-from ledger.cards.outlook import Outlook
+from ledger.cards.division import decide_position, divide_chargeback
+from ledger.cards.outlook import Outlook, decide_kept
 from ledger.cards.refunds import SellerLoss, divide_refunds
-from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback, find_unnamed_loss
+from ledger.cards.totals import Share, Totals
 from workers.escrow.notices.decisions import find_freezing, find_unnamed
 
 SPLITS = {"A": 60_00, "B": 40_00}
@@ -17,7 +18,8 @@ SPLITS = {"A": 60_00, "B": 40_00}
 class Cart:
     """A card order, with what its shop has sent and its provider has reported; minor units."""
 
-    def __init__(self, *, paid=100_00):
+    def __init__(self, *, paid=100_00, splits=SPLITS):
+        self._splits = splits
         self._lines = [("payment", paid)]
         self._cases = []
         self._requested = Counter()
@@ -26,9 +28,11 @@ class Cart:
         self._assigned_to_sellers = Counter()
         self._assigned_to_cases = Counter()
         self._assignments = {}
-        self._won = {}
-        self._disputed = Counter()
-        self._by_kind = dict.fromkeys(SPLITS, (0, 0))
+        self._withdrawn = Counter()
+        self._disputed_ids = set()
+        self._shared = 0
+        self._shared_case_ids = frozenset()
+        self._by_kind = dict.fromkeys(splits, (0, 0))
 
     def request_refund(self, **amounts):
         self._requested.update(amounts)
@@ -46,12 +50,24 @@ class Cart:
         self._assigned_to_cases[loss_id] = sum(shares.values())
         self._assignments[loss_id] = shares
 
-    def open_own_dispute(self, seller_id):
-        self._disputed[seller_id] = SPLITS[seller_id]
+    def assign_and_withdraw(self, **shares):
+        self._withdrawn.update(shares)
 
-    def win_own_dispute(self, seller_id, charged_back):
-        """Win a `dispute.opened` whose chargeback awaits the order's first reversal."""
-        self._won[seller_id] = ((charged_back, charged_back),)
+    def open_own_dispute(self, seller_id):
+        self._disputed_ids.add(seller_id)
+
+    def let_all_share(self, amount=100_00):
+        self._shared = amount
+
+    def let_all_share_case(self, case_id):
+        self._shared_case_ids |= {case_id}
+
+    def name(self, case_id, **shares):
+        """Send a case's notice again, with these shares and their sum."""
+        changes = {"shares": tuple(sorted(shares.items())), "amount_minor": sum(shares.values())}
+        self._cases = [
+            structs.replace(case, **changes) if case.case_id == case_id else case for case in self._cases
+        ]
 
     def notify(self, case_id, state, amount, *, is_estimate=False, **shares):
         """Add a case, which is newer than the others. `state` is, say, "dispute lost"."""
@@ -73,25 +89,37 @@ class Cart:
         self._lines.append((kind, gross))
 
     def sellers_keep(self):
-        """Return what the booked lines leave each seller."""
+        """Return what the booked lines leave each seller, including money that waits."""
         totals = self._booked_totals()
         position = decide_position(totals)
-        rooms = self._rooms()
-        borne = divide_chargeback(totals, position, rooms)
-        keeps = {seller_id: room - borne[seller_id] for seller_id, room in rooms.items()}
+        division = self._divide()
+        keeps = {id_: room - division.borne_minor[id_] for id_, room in self._rooms().items()}
 
         # In every example, the parts add up to the money that the provider has not given back.
-        unsettled_refunds = totals.declared_minor - position.settled_minor
-        owed = sum(keeps.values()) + unsettled_refunds + self._reimbursed + position.surplus_minor
-        assert owed - position.excess_minor == sum(gross for _, gross in self._lines)
+        owed = sum(keeps.values()) + self.reserved() + self._reimbursed + position.surplus_minor
+        assert owed - position.excess_minor - division.undivided_minor == sum(
+            gross for _, gross in self._lines
+        )
         return keeps
+
+    def undivided(self):
+        return self._divide().undivided_minor
+
+    def reserved(self):
+        """Return what is declared and not settled."""
+        totals = self._booked_totals()
+        return totals.declared_minor - decide_position(totals).settled_minor
+
+    def will_keep(self):
+        return decide_kept(self._totals(), self._outlook())
 
     def allocate(self):
         """Book what each seller bears by now, and return it as a refund and a chargeback."""
-        rooms = self._rooms()
-        shares = {seller_id: rooms[seller_id] - kept for seller_id, kept in self.sellers_keep().items()}
+        shares = self._divide().borne_minor
         losses = {id_: SellerLoss(share, *self._by_kind[id_]) for id_, share in shares.items()}
-        refunds = divide_refunds(self._booked_totals(), losses, self._assignments)
+        refunds = divide_refunds(
+            self._booked_totals(), losses, self._assignments, undivided_minor=self.undivided()
+        )
         self._by_kind = {id_: (refunds[id_], share - refunds[id_]) for id_, share in shares.items()}
         return self._by_kind
 
@@ -99,20 +127,18 @@ class Cart:
         return decide_position(self._booked_totals()).excess_minor
 
     def freezing_cases(self):
-        freezing = find_freezing(self._totals(), self._outlook(), self._requested + self._resolved)
-        return {case.case_id for case in freezing}
+        return {case.case_id for case in find_freezing(self._totals(), self._outlook())}
 
     def unnamed_cases(self):
-        unnamed = find_unnamed(self._totals(), self._outlook(), self._requested + self._resolved)
-        return {case.case_id for case in unnamed}
+        return {case.case_id for case in find_unnamed(self._totals(), self._outlook())}
 
-    def unnamed_loss(self, *exempt_ids):
-        loss = find_unnamed_loss(self._booked_totals(), exempt_ids)
-        return loss.amount_minor, list(loss.case_ids)
+    def _divide(self):
+        totals = self._booked_totals()
+        return divide_chargeback(totals, decide_position(totals), self._rooms())
 
     def _rooms(self):
         declared = self._requested + self._resolved
-        return {seller_id: split - declared[seller_id] for seller_id, split in SPLITS.items()}
+        return {seller_id: split - declared[seller_id] for seller_id, split in self._splits.items()}
 
     def _outlook(self):
         return Outlook(
@@ -126,14 +152,14 @@ class Cart:
         shares = tuple(
             Share(
                 seller_id=seller_id,
-                room_minor=room,
+                split_minor=split,
+                requested_minor=self._requested[seller_id],
+                resolved_minor=self._resolved[seller_id],
                 standing_minor=self._assigned_to_sellers[seller_id],
-                withdrawn_minor=0,
-                disputed_minor=self._disputed[seller_id],
-                won=self._won.get(seller_id, ()),
-                split_minor=SPLITS[seller_id],
+                withdrawn_minor=self._withdrawn[seller_id],
+                is_disputed=seller_id in self._disputed_ids,
             )
-            for seller_id, room in self._rooms().items()
+            for seller_id, split in self._splits.items()
         )
         # An assignment replaces the shares of the case with its id.
         cases = tuple(
@@ -141,13 +167,16 @@ class Cart:
             for case in self._cases
         )
         totals = Totals(
-            amount_minor=sum(SPLITS.values()),
+            amount_minor=sum(self._splits.values()),
             paid_minor=0,
             declared_minor=self._requested.total() + self._resolved.total() - self._reimbursed,
             deducted_minor=0,
             reimbursed_minor=self._reimbursed,
+            resolved_minor=self._resolved.total(),
             shares=shares,
             cases=cases,
+            shared_case_ids=self._shared_case_ids,
+            shared_minor=self._shared,
         )
         return add_lines(totals, self._lines)
 
