@@ -71,6 +71,7 @@ _BOOKS: Final = {
     "postings": "r",
     "subtotals": "r",
     "balance_lines": "r",
+    "available_balances": "r",
     "entries": "r",
     "chain_links": "r",
     "payments": "r",
@@ -229,6 +230,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "refund_parts": "ru",
         # To compute how much of a shortage or of a provider's fees a shop can bear.
         "balance_lines": "r",
+        "available_balances": "r",
         "taken_parts": "r",
         "claims": "r",
     },
@@ -349,7 +351,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     # Serves the seller page. Like `api`, it writes nothing.
     "sellers": {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
-        **dict.fromkeys(("seller_links", "withdrawal_terms", "withdrawal_limits", "available_balances"), "r"),
+        **dict.fromkeys(("seller_links", "withdrawal_terms", "withdrawal_limits"), "r"),
         "bank_reach": "r",
         "reset_requests": "r",
         # For the scheduler, which sends nothing during a recovery.
