@@ -45,12 +45,16 @@ UNIT_TESTS = Path("tests/unit")
 # The tests of a/x.py are in a/test_x.py under UNIT_TESTS, and in these files.
 EXTRA_TESTS = {
     "accounting/cards/orders.py": ["workers/payment/settlements/test_order_decisions.py"],
+    "ledger/cards/cases.py": ["ledger/cards/test_matching.py"],
+    "ledger/cards/division.py": ["ledger/cards/test_unnamed_losses.py"],
+    "ledger/cards/matching.py": ["ledger/cards/test_division.py", "ledger/cards/test_random_carts.py"],
+    "ledger/cards/own_refunds.py": ["ledger/cards/test_division.py", "ledger/cards/test_random_carts.py"],
     "ledger/cards/notices.py": ["workers/escrow/notices/test_decisions.py"],
     "ledger/cards/outlook.py": [
         "ledger/cards/test_unnamed_losses.py",
         "workers/escrow/notices/test_when_freezes_end.py",
     ],
-    "ledger/cards/totals.py": ["ledger/cards/test_unnamed_losses.py"],
+    "ledger/cards/totals.py": ["ledger/cards/test_division.py"],
     "ledger/commission.py": ["ledger/test_named_fees.py"],
     "ledger/released_share.py": ["ledger/test_named_fees.py", "workers/escrow/clawbacks/test_decisions.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],

@@ -27,7 +27,7 @@ from ledger.cards.cases import (
     match_lines,
 )
 from ledger.cards.division import Division, decide_position, divide_chargeback
-from ledger.cards.own_refunds import find_failed_minor, sum_shares
+from ledger.cards.own_refunds import find_failed_minor, split_cases, sum_shares
 from ledger.cards.totals import Share, Totals
 from ledger.ids import SellerId
 
@@ -52,10 +52,10 @@ def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
     returned of a dispute counts only once that dispute's sellers have nothing more to bear.
     """
     if returned_minor := _find_returned(totals):
-        kept = _find_left(_project(totals, returned_minor=returned_minor), outlook)
+        kept = _find_left(_project(totals, outlook, returned_minor=returned_minor), outlook)
         if _find_disputed_sellers(totals, outlook) <= _compare_with_booked(kept, totals, outlook):
             return kept
-    return _find_left(_project(totals, returned_minor=0), outlook)
+    return _find_left(_project(totals, outlook, returned_minor=0), outlook)
 
 
 def find_fully_charged_sellers(totals: Totals, outlook: Outlook) -> set[SellerId]:
@@ -81,7 +81,7 @@ def is_loss_undivided(totals: Totals, outlook: Outlook) -> bool:
     if _has_estimate(totals) and not totals.deducted_minor:
         # Only its line will show whether it takes everything.
         return True
-    versions = [_project(totals, returned_minor=0)]
+    versions = [_project(totals, outlook, returned_minor=0)]
     if totals.is_paid:
         versions.append(totals)
     return any(_divide(version, outlook).undivided_minor for version in versions)
@@ -209,13 +209,13 @@ def _find_disputed_sellers(totals: Totals, outlook: Outlook) -> set[SellerId]:
     return set(outlook.rooms_minor if _sum_unnamed(disputes) else sum_shares(disputes))
 
 
-def _project(totals: Totals, *, returned_minor: int) -> Totals:
+def _project(totals: Totals, outlook: Outlook, *, returned_minor: int) -> Totals:
     """Return the totals that the report will have: what the cases announce, and the lines beyond that."""
     booked_refunds_minor = totals.refunded_minor
     refunds = _expect_lines(
         totals.cases,
         CaseKind.REFUND,
-        other_minor=_find_unreported_assignments(totals),
+        other_minor=_find_unreported_assignments(as_booked(totals, outlook)),
         booked_minor=booked_refunds_minor,
         reversals_minor=totals.refund_reversed_minor,
     )
@@ -274,8 +274,15 @@ def _expect_lines(
 
 def _find_unreported_assignments(totals: Totals) -> int:
     """Return what is assigned beside cases that name sellers, which would otherwise take its lines."""
-    standing = [case for case in list_standing(totals.cases) if not case.is_estimate]
-    return max(0, totals.assigned_minor - _sum_unnamed(standing)) if sum_shares(standing).total() else 0
+    cases = [parts for parts in split_cases(totals) if not parts.case.is_estimate]
+    if not any(parts.case.shares for parts in cases):
+        return 0
+    reported_minor = sum(parts.case.assigned_minor + parts.unnamed_minor for parts in cases)
+    if totals.assigned_minor <= reported_minor:
+        return 0
+    # A declared refund without a notice may take them too.
+    declared_minor = max(0, totals.declared_minor - sum(parts.own_minor for parts in cases))
+    return totals.assigned_minor - reported_minor + declared_minor
 
 
 def _sum_unnamed(cases: Sequence[Case]) -> int:

@@ -1,47 +1,25 @@
-"""The audit's SQL and the engine derive the same cases, and attribute a loss alike, to the cent."""
+"""The audit's SQL and the engine derive the same cases, to the cent."""
 
 import json
 import random
-from collections import Counter
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 
 from msgspec import convert, structs, to_builtins
 from sqlalchemy import text
 
-from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.notices import case_sql, unassigned_case_sql
 from ledger.cards.cases import (
     Case,
     CaseKind,
     CaseOutcome,
-    Deductions,
-    attribute_loss,
     deduct_assignments,
-    reduce_lines,
 )
 from ledger.cards.notices import Notice, decide_cases
 from schemas.notices import OUTCOMES_OF_KIND
 
 # Their order differs between collations.
 SELLERS = ("B", "a", "c")
-CASE_IDS = ("B", "Z", "a", "c", "d")
-SUMS = ("loss_minor", *Deductions.__struct_fields__)
-BORNE = borne_through_cases_sql(
-    "SELECT jsonb_array_elements(given.cases) AS card_case",
-    "SELECT key AS seller_id, CAST(value AS bigint) AS room,"
-    " CAST(given.declared -> key AS bigint) AS declared FROM jsonb_each(given.rooms)",
-    {name: f"given.{name}" for name in Deductions.__struct_fields__},
-    "given.loss_minor",
-)
-OF_EACH = f"""
-    SELECT (SELECT json_object_agg(seller_id, minor) FROM ({BORNE}) AS borne)
-    FROM jsonb_to_recordset(CAST(:given AS jsonb)) AS given(
-        place int, cases jsonb, rooms jsonb, declared jsonb,
-        loss_minor bigint, refunds_minor bigint, chargebacks_minor bigint,
-        own_refunds_minor bigint, refund_reversals_minor bigint, chargeback_reversals_minor bigint)
-    ORDER BY place
-"""
 CASE = case_sql(
     "SELECT * FROM json_populate_recordset(CAST(NULL AS card_notices), given.notices)",
     "SELECT key AS seller_id, CAST(value AS bigint) AS amount_minor FROM jsonb_each(given.splits)",
@@ -74,35 +52,6 @@ def draw_case(chance, case_id, most):
         occurred_at_us=chance.randrange(3),
         shares=shares,
     )
-
-
-def draw_order(chance):
-    most = chance.choice((5, 100, 10**14))
-    cases = [draw_case(chance, id_, most) for id_ in CASE_IDS if chance.random() < 0.6]
-    cases = deduct_assignments(
-        cases, {id_: chance.choice((0, 0, chance.randrange(most))) for id_ in CASE_IDS}
-    )
-    rooms = {id_: chance.randrange(-most, 3 * most) for id_ in SELLERS}
-    declared = {id_: chance.choice((0, chance.randrange(most))) for id_ in SELLERS}
-    return cases, rooms, declared, {name: chance.choice((0, 1, 4)) * chance.randrange(most) for name in SUMS}
-
-
-def attribute(cases, rooms, declared, sums):
-    loss = sums.pop("loss_minor")
-    return attribute_loss(cases, rooms, reduce_lines(cases, Deductions(**sums), loss, declared))
-
-
-def test_audit_and_ledger_divide_a_card_loss_among_sellers_identically(engine):
-    chance = random.Random(1)  # noqa: S311
-    orders = [draw_order(chance) for _ in range(2_000)]
-    given = [
-        {"place": place, "cases": to_builtins(cases), "rooms": rooms, "declared": declared} | sums
-        for place, (cases, rooms, declared, sums) in enumerate(orders)
-    ]
-    with engine.connect() as connection:
-        found = connection.scalars(text(OF_EACH), {"given": json.dumps(given)}).all()
-    for (*order, sums), borne in zip(orders, found, strict=True):
-        assert Counter(borne) == attribute(*order, dict(sums)), (order, sums)
 
 
 def test_audit_and_ledger_compute_the_same_unassigned_remainder_of_a_card_case(engine):

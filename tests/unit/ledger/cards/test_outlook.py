@@ -31,7 +31,8 @@ def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, **of_sho
         declared_minor=sum(requested) + sum(resolved) - reimbursed,
         reimbursed_minor=reimbursed,
         deducted_minor=refunds + chargebacks - won - failed,
-        shares=(Share("A", rooms["A"], assigned_to_a, 0),) if assigned_to_a else (),
+        resolved_minor=sum(resolved),
+        shares=(Share("A", 60, requested[0], resolved[0], assigned_to_a),) if assigned_to_a else (),
         reversed_minor=won,
         charged_back_minor=chargebacks - won,
         refund_reversed_minor=failed,
@@ -55,7 +56,7 @@ STORIES = {
     "all is refunded": ([case("refund refunded", 100)], [{"paid": 0}, {}, {"refunds": 100}], (0, 0)),
     "open": ([case("dispute open", 60, A=60)], [{"paid": 0}, {}, {"chargebacks": 60}], (0, 40)),
     "ended": ([case("dispute ended", 60, A=60)], [{}, {"chargebacks": 60}], (0, 40)),
-    "nobody is named": ([case("dispute lost", 50)], [{}, {"chargebacks": 50}], (30, 20)),
+    "nobody is named": ([case("dispute lost", 50)], [{}, {"chargebacks": 50}], (10, 0)),
     "an inquiry": ([case("inquiry open", 60, A=60)], [{"paid": 0}, {}], (60, 40)),
     "won": ([WON], [{}, {"chargebacks": 60}, {"chargebacks": 60, "won": 60}], (60, 40)),
     "failed": (
@@ -63,7 +64,7 @@ STORIES = {
         [{}, {"refunds": 60}, {"refunds": 60, "failed": 60}],
         (60, 40),
     ),
-    "failed, and another line": ([case("refund failed", 10)], [{"refunds": 20, "failed": 10}], (54, 36)),
+    "failed, and another line": ([case("refund failed", 10)], [{"refunds": 20, "failed": 10}], (50, 30)),
     "won and lost": (
         [LOST_B, WON],
         [{}, *({"chargebacks": minor} for minor in (40, 60, 100)), {"chargebacks": 100, "won": 60}],
@@ -114,7 +115,7 @@ STORIES = {
     ),
     "listed under the other kind": ([case("refund refunded", 20, B=20)], [{"chargebacks": 20}], (60, 20)),
     "another currency": ([FOREIGN], [{}], (0, 0)),
-    "another currency, with its line": ([FOREIGN], [{"refunds": 10}], (54, 36)),
+    "another currency, with its line": ([FOREIGN], [{"refunds": 10}], (50, 30)),
 }
 
 

@@ -11,7 +11,9 @@ from tests.unit.ledger.cards.cart import Cart
 
 @pytest.fixture
 def cart():
-    return Cart()
+    cart = Cart()
+    cart.let_all_share()
+    return cart
 
 
 @pytest.mark.parametrize("lines", list(permutations([("chargeback", 30_00), ("refund", 10_00)])))
@@ -60,12 +62,8 @@ def test_line_without_a_case_counts_for_the_seller_whose_loss_it_raises(cart, st
     assert cart.allocate() == {"A": (10_00, 0), "B": (0, 30_00)}
 
 
-@pytest.mark.parametrize("is_won", [False, True])
-def test_seller_of_the_shops_own_dispute_has_the_chargeback(cart, is_won):
-    if is_won:
-        cart.win_own_dispute("B", 30_00)
-    else:
-        cart.open_own_dispute("B")
+def test_seller_of_the_shops_own_dispute_has_the_chargeback(cart):
+    cart.open_own_dispute("B")
     cart.assign("l", A=10_00)
     cart.book("chargeback", 30_00)
     cart.book("refund", 10_00)
@@ -120,8 +118,17 @@ def test_named_loss_does_not_shift_the_kinds_of_later_unnamed_ones(cart, state, 
 @given(st.lists(st.tuples(st.sampled_from(["refund", "chargeback"]), st.integers(1, 20_00)), max_size=5))
 def test_sellers_refunds_add_up_to_the_refund_lines(lines):
     cart = Cart()
+    cart.let_all_share()
     for kind, amount in lines:
         cart.book(kind, amount)
         cart.allocate()
     refunds = [refund for refund, _ in cart.allocate().values()]
     assert sum(refunds) == sum(amount for kind, amount in lines if kind == "refund")
+
+
+def test_refund_line_that_waits_makes_no_chargeback_a_refund():
+    cart = Cart()
+    cart.book("chargeback", 30_00)
+    cart.book("refund", 10_00)
+    cart.assign("l", B=30_00)
+    assert cart.allocate() == {"A": (0, 0), "B": (0, 30_00)}

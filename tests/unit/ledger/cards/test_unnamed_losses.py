@@ -14,21 +14,18 @@ def cart():
 def test_final_loss_without_shares_is_unnamed_before_and_after_its_line(cart, state, kind):
     cart.notify("x", state, 40_00)
     assert cart.unnamed_cases() == {"x"}
-    assert cart.unnamed_loss() == (0, [])
+    assert cart.undivided() == 0
     cart.book(kind, 40_00)
     assert cart.unnamed_cases() == {"x"}
-    assert cart.unnamed_loss() == (40_00, ["x"])
+    assert cart.undivided() == 40_00
 
 
-@pytest.mark.parametrize(
-    ("state", "loss"),
-    [("dispute open", (40_00, ["x"])), ("dispute ended", (40_00, ["x"])), ("dispute won", (0, []))],
-)
-def test_only_a_final_loss_keeps_its_freeze(cart, state, loss):
+@pytest.mark.parametrize("state", ["dispute open", "dispute ended", "dispute won"])
+def test_only_a_final_loss_keeps_its_freeze(cart, state):
     cart.notify("x", state, 40_00)
     cart.book("chargeback", 40_00)
     assert cart.unnamed_cases() == set()
-    assert cart.unnamed_loss() == loss
+    assert cart.undivided() == 40_00
 
 
 def test_only_the_part_beyond_shares_and_assignments_is_unnamed(cart):
@@ -38,15 +35,37 @@ def test_only_the_part_beyond_shares_and_assignments_is_unnamed(cart):
     cart.notify("x", "dispute lost", 40_00, B=30_00)
     cart.book("chargeback", 60_00)
     assert cart.unnamed_cases() == {"x"}
-    assert cart.unnamed_loss() == (10_00, ["x"])
+    assert cart.undivided() == 10_00
 
 
-def test_exempt_case_leaves_only_the_other_losses(cart):
+def test_decision_on_a_case_leaves_other_losses_waiting(cart):
     cart.notify("x", "dispute lost", 40_00, B=10_00)
     cart.book("chargeback", 40_00)
-    assert cart.unnamed_loss("x") == (0, [])
+    cart.let_all_share_case("x")
     cart.book("refund", 5_00)
-    assert cart.unnamed_loss("x") == (5_00, [])
+    assert cart.sellers_keep() == {"A": 40_00, "B": 20_00}
+    assert cart.undivided() == 5_00
+    assert cart.unnamed_cases() == set()
+
+
+def test_decision_on_an_amount_leaves_the_rest_waiting(cart):
+    cart.book("chargeback", 50_00)
+    cart.let_all_share(40_00)
+    assert cart.sellers_keep() == {"A": 36_00, "B": 24_00}
+    assert cart.undivided() == 10_00
+
+
+def test_open_complaint_takes_no_line_of_a_case_that_names_nobody(cart):
+    cart.open_own_dispute("A")
+    cart.notify("x", "dispute lost", 40_00)
+    cart.book("chargeback", 40_00)
+    assert cart.sellers_keep() == {"A": 60_00, "B": 40_00}
+    assert cart.unnamed_cases() == {"x"}
+
+
+def test_each_seller_may_have_to_bear_all_of_it(cart):
+    cart.book("refund", 30_00)
+    assert cart.will_keep() == {"A": 30_00, "B": 10_00}
 
 
 def test_declared_refund_is_named_and_a_second_one_is_not(cart):
@@ -80,7 +99,7 @@ def test_shops_cost_of_a_named_loss_hides_no_unnamed_one(cart):
     cart.notify("y", "dispute lost", 10_00)
     cart.book("refund", 40_00)
     cart.book("chargeback", 50_00)
-    assert cart.unnamed_loss() == (10_00, ["y"])
+    assert cart.undivided() == 10_00
 
 
 @pytest.mark.parametrize(("amount", "cases"), [(40_00, {"x"}), (100_00, set())])

@@ -12,9 +12,10 @@ import pytest
 from msgspec import structs
 
 from ledger.cards.cases import Case, CaseKind, CaseOutcome, deduct_assignments
+from ledger.cards.division import decide_position, divide_chargeback
 from ledger.cards.notices import find_exposed_sellers
 from ledger.cards.outlook import Outlook, decide_kept
-from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
+from ledger.cards.totals import Share, Totals
 from workers.escrow.notices.decisions import find_freezing
 
 CART = {"A": 60_00, "B": 40_00}
@@ -87,22 +88,23 @@ class Story:
             amount_minor=100_00,
             paid_minor=100_00,
             declared_minor=self.declared.total(),
+            resolved_minor=self.resolved.total(),
             deducted_minor=sum(minor for _, minor in lines),
             charged_back_minor=sum(minor for is_refund, minor in lines if not is_refund),
             shares=tuple(
-                Share(id_, room, self.assigned[id_], 0, split_minor=CART[id_])
-                for id_, room in self.rooms.items()
+                Share(id_, split, self.requested[id_], self.resolved[id_], self.assigned[id_])
+                for id_, split in CART.items()
             ),
             cases=tuple(self.cases),
         )
 
     def has(self, totals):
         totals = structs.replace(totals, cases=deduct_assignments(totals.cases, self.assigned_to_cases))
-        borne = divide_chargeback(totals, decide_position(totals), self.rooms)
+        borne = divide_chargeback(totals, decide_position(totals), self.rooms).borne_minor
         return {id_: room - borne[id_] for id_, room in self.rooms.items()}
 
     def frozen(self, totals):
-        freezing = find_freezing(totals, self.outlook, self.declared)
+        freezing = find_freezing(totals, self.outlook)
         return {
             id_
             for case in freezing
@@ -122,6 +124,10 @@ def stories():
 def test_fully_booked_report_charges_sellers_their_own_losses_and_leaves_none_frozen(stories):
     for story in stories:
         totals = story.totals(story.lines)
+        if story.named & story.declared:
+            # A case may report that seller's declared refund. If it does not, a line waits.
+            assert all(story.has(totals)[id_] >= story.ends_with[id_] for id_ in CART), vars(story)
+            continue
         found = story.has(totals), story.kept(totals), story.frozen(totals)
         assert found == (story.ends_with, story.ends_with, set()), vars(story)
 

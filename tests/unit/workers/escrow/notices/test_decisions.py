@@ -127,14 +127,14 @@ WON = notice("dispute won", 0, 60_00, case="won")
         ([OWN, LATER], totals(paid=60_00, declared=40_00), "later"),
         ([OWN, LATER], totals(paid=60_00, declared=40_00, refunds=10_00), ""),
         ([OWN, LATER], totals(reimbursed=40_00, refunds=10_00), ""),
-        ([LATER, notice("refund refunded", 2, case="own")], totals(declared=40_00, refunds=40_00), "later"),
-        ([LATER], totals(declared=40_00, refunds=40_00), "later"),
+        ([LATER, notice("refund refunded", 2, case="own")], totals(declared=40_00, refunds=40_00), ""),
+        ([LATER], totals(declared=40_00, refunds=40_00), ""),
         ([notice("refund refunded", B=40_00)], totals(declared=40_00), ""),
         ([notice("refund refunded", A=3_50, amount=3_50)], totals(paid=103_50, refunds=3_50), ""),
         ([notice("refund refunded", currency="USD")], totals(declared=10_00), ""),
         ([notice("dispute lost")], totals(paid=103_50, chargebacks=40_00), ""),
-        ([notice("dispute lost")], totals(declared=40_00, chargebacks=40_00), "x"),
-        ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=60_00), "x"),
+        ([notice("dispute lost")], totals(declared=40_00, chargebacks=40_00), ""),
+        ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=60_00), ""),
         ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=80_00), ""),
         ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=20_00), ""),
         ([LATER], totals(paid=60_00, declared=40_00), "later"),
@@ -146,9 +146,7 @@ def test_holds_are_frozen_while_a_card_dispute_is_open_or_a_refund_or_chargeback
     cases = decide_cases(notices, CART, "EUR")
     requested = {"A": 0, "B": booked.declared_minor + booked.reimbursed_minor}
     outlook = Outlook({"A": 60_00, "B": 40_00 - requested["B"]}, requested, {"A": 0, "B": 0}, {})
-    freezing = find_freezing(
-        structs.replace(booked, cases=tuple(cases)), outlook, {"B": booked.declared_minor}
-    )
+    freezing = find_freezing(structs.replace(booked, cases=tuple(cases)), outlook)
     assert [case.case_id for case in freezing] == frozen.split()
 
 
@@ -206,7 +204,7 @@ def test_refunding_a_buyers_overpayment_neither_charges_nor_freezes_the_seller()
 def test_overpayment_refund_leaves_no_freeze_when_a_resolved_complaint_is_charged_back():
     cart = Cart(paid=120_00)
     cart.resolve_complaint(A=20_00)
-    cart.notify("dashboard", "refund refunded", 20_00, B=20_00)
+    cart.notify("dashboard", "refund refunded", 20_00)
     cart.book("chargeback", 20_00)
     cart.book("refund", 20_00)
 
@@ -214,13 +212,15 @@ def test_overpayment_refund_leaves_no_freeze_when_a_resolved_complaint_is_charge
     assert cart.freezing_cases() == set()
 
 
-def test_sellers_refund_freeze_lasts_until_another_sellers_failed_refund_is_paid_again():
+def test_failed_refund_takes_no_line_of_another_sellers_refund():
     cart = Cart()
     cart.request_refund(A=30_00)
     cart.notify("declared", "refund failed", 30_00)
     cart.notify("dashboard", "refund refunded", 20_00, B=20_00)
     cart.book("refund", 20_00)
-    assert cart.freezing_cases() == {"dashboard"}
+    assert cart.sellers_keep() == {"A": 30_00, "B": 20_00}
+    assert cart.reserved() == 30_00
+    assert cart.freezing_cases() == set()
 
     cart.notify("again", "refund refunded", 30_00)
     cart.book("refund", 30_00)
@@ -228,8 +228,8 @@ def test_sellers_refund_freeze_lasts_until_another_sellers_failed_refund_is_paid
     assert cart.freezing_cases() == set()
 
 
-@pytest.mark.parametrize(("shares", "freezing"), [({}, {"dispute"}), ({"A": 30_00}, set())])
-def test_lost_dispute_after_a_failed_refund_unfreezes_only_if_the_failure_names_its_seller(shares, freezing):
+@pytest.mark.parametrize("shares", [{}, {"A": 30_00}])
+def test_lost_dispute_takes_the_place_of_its_sellers_failed_refund(shares):
     cart = Cart()
     cart.request_refund(A=30_00, B=20_00)
     cart.notify("declared for A", "refund failed", 30_00, **shares)
@@ -239,14 +239,11 @@ def test_lost_dispute_after_a_failed_refund_unfreezes_only_if_the_failure_names_
     cart.book("chargeback", 30_00)
 
     assert cart.sellers_keep() == {"A": 30_00, "B": 20_00}
-    assert cart.freezing_cases() == freezing
+    assert cart.freezing_cases() == set()
 
 
-@pytest.mark.parametrize(("shares", "freezing"), [({"B": 20_00}, {"dashboard"}), ({}, set())])
-def test_refund_attributed_to_another_sellers_resolution_freezes_only_if_it_names_its_seller(
-    shares, freezing
-):
-    """This is a documented limitation: seller A is charged for a refund that was meant for seller B."""
+@pytest.mark.parametrize(("shares", "b_keeps", "undivided"), [({"B": 20_00}, 20_00, 0), ({}, 40_00, 20_00)])
+def test_charged_back_resolution_takes_no_refund_line(shares, b_keeps, undivided):
     cart = Cart()
     cart.resolve_complaint(A=20_00)
     cart.notify("dispute", "dispute lost", 20_00, A=20_00)
@@ -254,5 +251,5 @@ def test_refund_attributed_to_another_sellers_resolution_freezes_only_if_it_name
     cart.book("chargeback", 20_00)
     cart.book("refund", 20_00)
 
-    assert cart.sellers_keep() == {"A": 20_00, "B": 40_00}
-    assert cart.freezing_cases() == freezing
+    assert cart.sellers_keep() == {"A": 40_00, "B": b_keeps}
+    assert cart.undivided() == undivided

@@ -13,10 +13,10 @@ from msgspec import structs
 
 from accounting.cards.orders import add_lines
 from ledger.cards.cases import Case, CaseKind, CaseOutcome
+from ledger.cards.division import decide_position, divide_chargeback
 from ledger.cards.notices import find_exposed_sellers
 from ledger.cards.outlook import Outlook, decide_kept, find_fully_charged_sellers
-from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
-from tests.unit.workers.escrow.notices import freezing_of_0_10_1
+from ledger.cards.totals import Share, Totals
 from workers.escrow.notices.decisions import find_freezing
 
 CART = {"A": 60_00, "B": 40_00}
@@ -49,6 +49,8 @@ class History:
         self.lines_of_cases = []
         self.requested = Counter()
         self.resolved = Counter()
+        # What the buyer keeps of each seller's lost disputes that name them.
+        self.disputed = Counter()
 
     def add(self, incident, seller, minor, *, is_named=True, returned=0):
         self.incidents.append(incident)
@@ -64,6 +66,8 @@ class History:
         }
         for state, *names in cases:
             self.lines_of_cases.append([lines[name] for name in names])
+            if is_named and state == "dispute lost":
+                self.disputed[seller] += minor - (returned if "return" in names else 0)
             if state:
                 self._notify(*state.split(), minor, ((seller, minor),) if is_named else ())
         return self
@@ -100,13 +104,13 @@ class History:
 
     def after(self, *counts):
         """Return the totals once so many lines of each case are booked; by default all."""
-        rooms = self.outlook.rooms_minor
         totals = Totals(
             amount_minor=100_00,
             paid_minor=100_00,
             declared_minor=self.declared.total(),
+            resolved_minor=self.resolved.total(),
             deducted_minor=0,
-            shares=tuple(Share(seller, rooms[seller], 0, 0, split_minor=CART[seller]) for seller in CART),
+            shares=tuple(Share(id_, CART[id_], self.requested[id_], self.resolved[id_]) for id_ in CART),
             cases=tuple(self.cases),
         )
         for lines, count in zip(self.lines_of_cases, counts or self._counts, strict=True):
@@ -121,18 +125,16 @@ class History:
         return [self.after(*counts) for counts in product(*(range(count + 1) for count in self._counts))]
 
     def has(self, totals):
+        """Return what each seller has left, less all that waits."""
         rooms = self.outlook.rooms_minor
-        borne = divide_chargeback(totals, decide_position(totals), rooms)
-        return {seller: room - borne[seller] for seller, room in rooms.items()}
+        borne, _, undivided = divide_chargeback(totals, decide_position(totals), rooms)
+        return {seller: max(0, room - borne[seller] - undivided) for seller, room in rooms.items()}
 
     def kept(self, totals):
         return decide_kept(totals, self.outlook)
 
     def frozen(self, totals):
-        return sellers_of(find_freezing(totals, self.outlook, self.declared))
-
-    def frozen_by_0_10_1(self, totals):
-        return sellers_of(freezing_of_0_10_1.find_freezing(totals, self.declared, {}))
+        return sellers_of(find_freezing(totals, self.outlook))
 
 
 def sellers_of(cases):
@@ -163,16 +165,17 @@ def draw_history(chance):
 
 
 @pytest.mark.parametrize("count", [200, pytest.param(5_000, marks=pytest.mark.release)])
-def test_only_sellers_without_outstanding_losses_unfreeze_earlier_than_in_0_10_1(count):
+def test_seller_whom_a_lost_dispute_names_is_frozen_or_has_borne_it(count):
     chance = random.Random(count)  # noqa: S311
-    ended_sooner = 0
+    unfrozen = 0
     for history in filterfalse(is_ambiguous, (draw_history(chance) for _ in range(count))):
-        ends_with = history.has(history.after())
+        lost = [case for case in history.cases if case.outcome is CaseOutcome.LOST]
         for totals in history.states():
-            for seller in history.frozen_by_0_10_1(totals) - history.frozen(totals):
-                assert history.has(totals)[seller] <= ends_with[seller], (vars(history), totals)
-                ended_sooner += 1
-    assert ended_sooner > count / 10
+            for seller in sellers_of(case for case in lost if case.shares) - history.frozen(totals):
+                most = CART[seller] - history.disputed[seller]
+                assert history.has(totals)[seller] <= most, (vars(history), totals)
+                unfrozen += 1
+    assert unfrozen > count / 10
 
 
 @pytest.mark.parametrize("incident", INCIDENTS)
@@ -187,10 +190,10 @@ def test_fully_booked_refund_or_dispute_leaves_no_freeze(incident, is_named, is_
     assert history.kept(totals) == history.has(totals)
 
 
-def test_refund_charged_to_another_sellers_chargeback_keeps_both_sellers_frozen():
+def test_charged_back_complaint_and_another_sellers_refund_are_each_borne_once():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
-    assert history.frozen(history.after()) == {"A", "B"}
-    assert history.has(history.after()) == {"A": 10_00, "B": 40_00}
+    assert "B" not in history.frozen(history.after())
+    assert history.has(history.after()) == {"A": 30_00, "B": 20_00}
 
 
 def test_lost_dispute_whose_chargeback_was_fully_reversed_keeps_its_seller_frozen():
@@ -204,18 +207,18 @@ def test_reversed_chargeback_keeps_its_seller_frozen_although_another_dispute_wa
     assert history.frozen(history.after(1, 2)) == {"A"}
 
 
-def test_seller_stays_frozen_if_a_partial_chargeback_reversal_may_be_another_sellers():
+def test_nobody_keeps_a_returned_part_that_may_be_another_sellers():
     history = History().add("partly returned", "A", 60_00, returned=20_00).add("lost", "B", 40_00)
-    assert history.frozen(history.after()) == {"B"}
+    assert history.has(history.after()) == {"A": 0, "B": 0}
     assert history.kept(history.after()) == {"A": 0, "B": 0}
 
 
 @pytest.mark.parametrize("incident", ["requested refund", "requested refund without a notice"])
 @pytest.mark.parametrize("is_named", [True, False])
-def test_lost_dispute_stays_frozen_while_its_chargeback_could_be_another_sellers_refund(incident, is_named):
+def test_lost_dispute_is_frozen_until_its_own_chargeback_beside_another_sellers_refund(incident, is_named):
     history = History().add(incident, "A", 40_00).add("lost", "B", 40_00, is_named=is_named)
-    assert "B" in history.frozen(history.after(0, 1))
     assert "B" in history.frozen(history.after(1, 0))
+    assert history.has(history.after(0, 1))["B"] == 0
 
 
 def test_lost_dispute_stays_frozen_while_a_resolutions_or_requested_refund_is_unbooked():
@@ -241,7 +244,7 @@ def test_full_chargeback_leaves_no_freeze_even_after_a_dispute_resolution():
 
 def test_chargeback_in_another_currency_is_not_mistaken_for_an_awaited_refund():
     history = History().add("lost in another currency", "A", 20_00).add("complaint refunded", "B", 30_00)
-    assert history.frozen(history.after(1, 0)) == {"A"}
+    assert history.has(history.after(1, 0)) == {"A": 40_00, "B": 10_00}
 
 
 def test_resolutions_refund_is_not_mistaken_for_a_second_chargeback():

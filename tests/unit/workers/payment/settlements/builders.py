@@ -8,7 +8,8 @@ from uuid import UUID
 from msgspec import structs
 
 from accounting.cards.orders import CardOrder, add_lines
-from ledger.cards.totals import Position, Totals, decide_position
+from ledger.cards.division import decide_position
+from ledger.cards.totals import Position, Totals
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.payment.settlements.records import StoredLine

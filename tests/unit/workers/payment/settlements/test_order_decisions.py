@@ -69,14 +69,14 @@ def reasons(order, *lines):
         ),
         (0, [refund(30_00)], Balances(sellers=70_00)),
         (30_00, [refund(30_00)], Balances(sellers=70_00)),
-        (30_00, [chargeback(40_00)], Balances(sellers=60_00)),
+        (30_00, [chargeback(40_00)], Balances(sellers=30_00, reserved=30_00)),
         (30_00, [refund(30_00), chargeback(40_00)], Balances(sellers=30_00)),
         (30_00, [refund(30_00), chargeback(100_00)], Balances(shop_cost=30_00)),
         (0, [chargeback(40_00), chargeback_reversal(40_00)], Balances(sellers=100_00)),
         (0, [chargeback(40_00), chargeback_reversal(15_00)], Balances(sellers=75_00)),
     ],
 )
-def test_sellers_bear_the_larger_of_shop_requested_refunds_and_provider_deductions(declared, lines, expected):
+def test_sellers_bear_each_refund_and_chargeback_once(declared, lines, expected):
     for arrival in itertools.permutations([payment(100_00), *lines]):
         for reports in ([arrival], [[line] for line in arrival]):
             order, review = apply(card_order(declared=declared), *reports)
@@ -283,7 +283,7 @@ def test_sellers_are_not_charged_twice_for_a_manually_paid_refund(
         (paid_order(), True, 0),
         (paid_order(chargeback(40_00)), True, 40_00),
         (paid_order(chargeback(100_00)), True, 100_00),
-        (paid_order(chargeback(40_00), declared=30_00), True, 10_00),
+        (paid_order(chargeback(40_00), declared=30_00), True, 40_00),
         (card_order(payment(60_00), declared=40_00), True, 0),
         (paid_order(is_cancelled=True), False, 0),
     ],
@@ -310,14 +310,24 @@ def test_requesting_a_refund_of_the_shortfall_does_not_mark_an_order_paid():
     ],
 )
 def test_balances_are_equal_whether_a_refund_request_precedes_or_follows_its_entry(requested, expected):
-    late = paid_order(refund(30_00)).with_refund(requested)
+    late = paid_order(refund(30_00)).with_refund(requested, is_resolution=False)
     early = paid_order(refund(30_00), declared=sum(requested.values()))
     assert balances(late) == balances(early) == expected
 
 
 def test_refund_request_reduces_only_the_named_sellers_split():
-    cart = paid_order(refund(30_00), shares=(Share("A", 60_00, 0, 0), Share("B", 40_00, 0, 0)))
-    assert [share.room_minor for share in cart.with_refund({"B": 30_00}).totals.shares] == [60_00, 10_00]
+    cart = paid_order(refund(30_00), shares=(Share("A", 60_00), Share("B", 40_00)))
+    refunded = cart.with_refund({"B": 30_00}, is_resolution=False)
+    assert [share.room_minor for share in refunded.totals.shares] == [60_00, 10_00]
+
+
+@pytest.mark.parametrize(
+    ("is_resolution", "expected"),
+    [(True, Balances(sellers=60_00)), (False, Balances(sellers=30_00, reserved=30_00))],
+)
+def test_only_a_resolution_takes_over_a_chargeback(is_resolution, expected):
+    order = paid_order(chargeback(40_00)).with_refund({"A": 30_00}, is_resolution=is_resolution)
+    assert balances(order) == expected
 
 
 @pytest.mark.parametrize(
@@ -419,7 +429,7 @@ def test_legacy_rule_pairs_a_refund_with_one_equal_request_or_all_together(
     [
         (paid_order(chargeback(40_00)), 60_00, 0, 60_00, 60_00),
         (paid_order(refund(30_00), declared=50_00), 70_00, 0, 20_00, 50_00),
-        (paid_order(chargeback(40_00), declared=30_00), 60_00, 0, 30_00, 60_00),
+        (paid_order(chargeback(40_00), declared=30_00, settled_by_any_minor=30_00), 60_00, 0, 30_00, 60_00),
         # The line emptied the holds; its remainder came out of the open refund, or was the shop's loss.
         (paid_order(refund(30_00), declared=80_00), 70_00, 10_00, 0, 20_00),
         (paid_order(refund(50_00), declared=60_00, reimbursed=10_00), 50_00, 0, 0, 30_00),

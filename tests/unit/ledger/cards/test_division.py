@@ -3,24 +3,15 @@
 import itertools
 
 import pytest
-from msgspec import structs
 
-from ledger.cards.cases import Case, CaseKind, CaseOutcome
-from ledger.cards.totals import (
-    Position,
-    Share,
-    Totals,
-    decide_position,
-    divide_awaited,
-    divide_chargeback,
-    overpaid_minor,
-)
+from ledger.cards.division import decide_position, divide_chargeback
+from ledger.cards.totals import Position, Share, Totals, overpaid_minor
 from tests.unit.ledger.cards.cart import Cart
 
 AMOUNT = 5
 
 
-def test_sellers_bear_the_larger_of_shop_requested_refunds_and_provider_deductions():
+def test_sellers_bear_the_larger_of_declared_refunds_and_refund_lines():
     """The test also checks that every cent in the provider's report is accounted for exactly once."""
     for paid, declared, deducted, reimbursed in itertools.product(range(9), range(6), range(12), range(6)):
         if declared + reimbursed > AMOUNT:
@@ -51,43 +42,33 @@ def test_a_cancelled_order_is_never_funded():
     assert (position.credited_minor, position.surplus_minor) == (0, 3)
 
 
-def test_seller_without_an_assigned_loss_bears_only_what_exceeds_the_assigned_amounts():
+def test_seller_without_an_assigned_loss_bears_nothing_unless_everything_is_lost():
     for declared, deducted, standing, withdrawn in itertools.product(range(7), range(20), range(9), range(4)):
         rooms = {"a": 6 - declared, "b": 4}
-        totals = Totals(10, 10, declared, deducted, shares=(Share("a", rooms["a"], standing, withdrawn),))
+        named = Share("a", 6, requested_minor=declared, standing_minor=standing, withdrawn_minor=withdrawn)
+        totals = Totals(10, 10, declared, deducted, shares=(named,))
         position = decide_position(totals)
         loss = max(0, deducted - declared)
-        borne = divide_chargeback(totals, position, rooms)
-        assert borne["a"] + borne["b"] + position.excess_minor == loss
+        borne, _, undivided = divide_chargeback(totals, position, rooms)
+        assert borne["a"] + borne["b"] + undivided + position.excess_minor == loss
         assert min(loss, standing + withdrawn, rooms["a"]) <= borne["a"] <= rooms["a"]
-        assert borne["b"] <= min(4, max(0, loss - standing - withdrawn))
+        assert borne["b"] == (4 if position.credited_minor == declared else 0)
         assert position.excess_minor <= max(0, loss - rooms["a"])
-
-
-def share(seller, room, *, standing=0, withdrawn=0, disputed=0, won=()):
-    return Share(
-        seller_id=seller,
-        room_minor=room,
-        standing_minor=standing,
-        withdrawn_minor=withdrawn,
-        disputed_minor=disputed,
-        won=tuple(won),
-    )
 
 
 def cart(*, deducted=0, a=None, b=None, refunded_by_a=0, reversals=0):
     """Return the totals of the guide's paid cart of A 60.00 and B 40.00, and what each has after refunds."""
-    rooms = {"A": 60_00 - refunded_by_a, "B": 40_00}
-    shares = tuple(share(id_, rooms[id_], **losses) for id_, losses in (("A", a), ("B", b)) if losses)
-    return Totals(100_00, 100_00, refunded_by_a, deducted, shares=shares, reversed_minor=reversals), rooms
+    shares = (Share("A", 60_00, requested_minor=refunded_by_a, **a or {}), Share("B", 40_00, **b or {}))
+    totals = Totals(100_00, 100_00, refunded_by_a, deducted, shares=shares, reversed_minor=reversals)
+    return totals, {share.seller_id: share.room_minor for share in shares}
 
 
 def outcome(**facts):
-    """Return what A keeps, what B keeps and what the shop bears."""
+    """Return what A keeps, what B keeps, what the shop bears and what waits."""
     totals, rooms = cart(**facts)
     position = decide_position(totals)
-    borne = divide_chargeback(totals, position, rooms)
-    return rooms["A"] - borne["A"], rooms["B"] - borne["B"], position.excess_minor
+    borne, _, undivided = divide_chargeback(totals, position, rooms)
+    return rooms["A"] - borne["A"], rooms["B"] - borne["B"], position.excess_minor, undivided
 
 
 @pytest.mark.parametrize(
@@ -114,168 +95,93 @@ def test_sellers_bear_the_amount_returned_to_the_buyer_once(
 @pytest.mark.parametrize(
     ("facts", "deducted", "expected"),
     [
-        ({}, 30_00, (42_00, 28_00, 0)),
-        ({"a": {"standing": 60_00}}, 0, (60_00, 40_00, 0)),
-        ({"a": {"standing": 60_00}}, 60_00, (0, 40_00, 0)),
-        ({"a": {"standing": 20_00}}, 60_00, (20_00, 20_00, 0)),
-        ({"a": {"standing": 60_00}, "refunded_by_a": 60_00}, 120_00, (0, 40_00, 60_00)),
-        ({"a": {"withdrawn": 60_00}, "b": {"standing": 40_00}}, 40_00, (60_00, 0, 0)),
-        ({"a": {"standing": 10_00}, "b": {"standing": 30_00}}, 20_00, (55_00, 25_00, 0)),
+        ({}, 30_00, (60_00, 40_00, 0, 30_00)),
+        ({"a": {"standing_minor": 60_00}}, 0, (60_00, 40_00, 0, 0)),
+        ({"a": {"standing_minor": 60_00}}, 60_00, (0, 40_00, 0, 0)),
+        ({"a": {"standing_minor": 20_00}}, 60_00, (40_00, 40_00, 0, 40_00)),
+        ({"a": {"standing_minor": 60_00}, "refunded_by_a": 60_00}, 120_00, (0, 40_00, 60_00, 0)),
+        ({"a": {"withdrawn_minor": 60_00}, "b": {"standing_minor": 40_00}}, 40_00, (60_00, 0, 0, 0)),
+        ({"a": {"standing_minor": 10_00}, "b": {"standing_minor": 30_00}}, 20_00, (55_00, 25_00, 0, 0)),
     ],
 )
-def test_an_assigned_loss_falls_on_its_sellers_first(facts, deducted, expected):
+def test_assigned_loss_falls_on_its_sellers_and_the_rest_waits(facts, deducted, expected):
     assert outcome(deducted=deducted, **facts) == expected
+
+
+DISPUTED = {"is_disputed": True}
 
 
 @pytest.mark.parametrize(
     ("facts", "deducted", "expected"),
     [
-        ({}, 0, (60_00, 40_00, 0)),
-        ({}, 60_00, (0, 40_00, 0)),
-        ({}, 70_00, (0, 30_00, 0)),
-        ({"b": {"standing": 40_00}}, 40_00, (60_00, 0, 0)),
-        ({"b": {"withdrawn": 40_00}}, 40_00, (20_00, 40_00, 0)),
-        ({"refunded_by_a": 30_00}, 90_00, (0, 40_00, 30_00)),
-        ({"refunded_by_a": 30_00}, 100_00, (0, 30_00, 30_00)),
+        ({}, 0, (60_00, 40_00, 0, 0)),
+        ({}, 60_00, (0, 40_00, 0, 0)),
+        ({}, 70_00, (0, 40_00, 0, 10_00)),
+        ({"b": {"standing_minor": 40_00}}, 40_00, (60_00, 0, 0, 0)),
+        ({"b": {"withdrawn_minor": 40_00}}, 40_00, (20_00, 40_00, 0, 0)),
+        ({"refunded_by_a": 30_00}, 90_00, (0, 40_00, 30_00, 0)),
+        ({"refunded_by_a": 30_00}, 100_00, (0, 40_00, 30_00, 10_00)),
     ],
 )
-def test_disputed_seller_bears_deductions_first_up_to_their_split(facts, deducted, expected):
-    assert outcome(a={"disputed": 60_00}, deducted=deducted, **facts) == expected
+def test_disputed_seller_bears_deductions_up_to_their_split(facts, deducted, expected):
+    assert outcome(a=DISPUTED, deducted=deducted, **facts) == expected
 
 
 @pytest.mark.parametrize(
-    "facts",
-    [
-        {"a": {"disputed": 60_00}, "refunded_by_a": 20_00},
-        {"a": {"disputed": 60_00, "standing": 20_00}},
-        {"a": {"disputed": 60_00, "won": [(20_00, 20_00)]}},
-    ],
+    "facts", [{"a": DISPUTED, "refunded_by_a": 20_00}, {"a": DISPUTED | {"standing_minor": 20_00}}]
 )
 def test_disputed_sellers_share_in_proportion_to_what_they_have_left(facts):
-    """
-    A alone bears the first 20.00 of the 60.00 deducted. A and B then have 40.00 each, so each bears
-    half of the remaining 40.00.
-    """
-    assert outcome(b={"disputed": 40_00}, deducted=60_00, **facts) == (20_00, 20_00, 0)
+    """A alone bears the first 20.00 of 60.00. Each then has 40.00, and bears half of the rest."""
+    assert outcome(b=DISPUTED, deducted=60_00, **facts) == (20_00, 20_00, 0, 0)
 
 
-def test_deduction_beyond_a_lost_disputes_resolved_amount_is_shared_among_the_sellers():
-    assert outcome(refunded_by_a=20_00, deducted=30_00) == (35_00, 35_00, 0)
+def test_deduction_beyond_a_declared_refund_waits():
+    assert outcome(refunded_by_a=20_00, deducted=30_00) == (40_00, 40_00, 0, 10_00)
 
 
 @pytest.mark.parametrize(
     ("reversals", "deducted", "expected"),
     [
-        (0, 60_00, (0, 40_00, 0)),
-        (40_00, 20_00, (40_00, 40_00, 0)),
-        (60_00, 0, (60_00, 40_00, 0)),
-        # Both sellers share a new chargeback of 10.00.
-        (40_00, 30_00, (35_00, 35_00, 0)),
-        (60_00, 10_00, (54_00, 36_00, 0)),
-        (70_00, 10_00, (54_00, 36_00, 0)),
+        (0, 60_00, (0, 40_00, 0, 0)),
+        (40_00, 20_00, (40_00, 40_00, 0, 0)),
+        (60_00, 0, (60_00, 40_00, 0, 0)),
+        # With a new loss of 10.00.
+        (40_00, 30_00, (40_00, 40_00, 0, 10_00)),
+        (60_00, 10_00, (60_00, 40_00, 0, 10_00)),
+        (70_00, 10_00, (60_00, 40_00, 0, 10_00)),
     ],
 )
-def test_won_disputes_seller_bears_its_chargeback_until_the_reversal(reversals, deducted, expected):
-    assert outcome(a={"won": [(60_00, 60_00)]}, reversals=reversals, deducted=deducted) == expected
-
-
-@pytest.mark.parametrize(
-    ("facts", "unexplained", "awaited", "reversed_by"),
-    [
-        ({}, 0, 0, 0),
-        ({}, 25_00, 25_00, 25_00),
-        ({}, 70_00, 60_00, 60_00),  # at most the split
-        ({"reversals": 10_00}, 25_00, 25_00, 35_00),  # an earlier reversal does not count
-        ({"b": {"disputed": 40_00}}, 30_00, 0, 0),  # B's open dispute explains all of it
-        ({"b": {"disputed": 40_00}}, 65_00, 25_00, 25_00),
-        ({"b": {"won": [(40_00, 40_00)]}}, 65_00, 25_00, 65_00),  # B's reversal comes first
-    ],
-)
-def test_won_dispute_expects_a_reversal_of_otherwise_unexplained_chargebacks(
-    facts, unexplained, awaited, reversed_by
-):
-    totals, _ = cart(a={"disputed": 60_00}, deducted=unexplained, **facts)
-    assert divide_awaited(totals, ["A"], unexplained) == {"A": (awaited, reversed_by)}
-
-
-@pytest.mark.parametrize(
-    ("outcome", "amount", "shares", "charged_back", "awaited"),
-    [
-        (CaseOutcome.LOST, 40_00, {"B": 40_00}, 40_00, 0),
-        (CaseOutcome.OPEN, 40_00, {}, 40_00, 0),
-        (CaseOutcome.WON, 40_00, {"B": 40_00}, 40_00, 0),
-        (CaseOutcome.LOST, 20_00, {"B": 20_00}, 40_00, 0),
-        (CaseOutcome.LOST, 40_00, {"B": 40_00}, 100_00, 60_00),
-        (CaseOutcome.LOST, 20_00, {}, 50_00, 30_00),
-    ],
-)
-def test_won_dispute_expects_no_reversal_of_another_cases_chargeback(
-    outcome, amount, shares, charged_back, awaited
-):
-    totals, _ = cart(a={"disputed": 60_00}, b={"standing": 0}, deducted=charged_back)
-    case = Case(
-        case_id="dp",
-        kind=CaseKind.DISPUTE,
-        outcome=outcome,
-        amount_minor=amount,
-        occurred_at_us=0,
-        shares=tuple(shares.items()),
-    )
-    totals = structs.replace(totals, charged_back_minor=charged_back, cases=(case,))
-    assert divide_awaited(totals, ["A"], charged_back) == {"A": (awaited, awaited)}
-
-
-def test_expected_reversal_is_split_proportionally_and_repays_sellers_one_after_another():
-    totals, _ = cart(a={"disputed": 60_00}, b={"disputed": 40_00}, deducted=50_00)
-    assert divide_awaited(totals, ["A", "B"], 50_00) == {"A": (30_00, 30_00), "B": (20_00, 50_00)}
+def test_withdrawn_assignment_counts_until_its_reversal(reversals, deducted, expected):
+    assert outcome(a={"withdrawn_minor": 60_00}, reversals=reversals, deducted=deducted) == expected
 
 
 def test_operators_clawback_does_not_move_an_assigned_loss_to_another_seller():
-    totals, rooms = cart(a={"standing": 60_00}, deducted=60_00)
-    assert divide_chargeback(totals, decide_position(totals), rooms | {"A": 45_00}) == {"A": 45_00, "B": 0}
+    totals, rooms = cart(a={"standing_minor": 60_00}, deducted=60_00)
+    division = divide_chargeback(totals, decide_position(totals), rooms | {"A": 45_00})
+    assert division == ({"A": 45_00, "B": 0}, 0, 0)
 
 
-@pytest.mark.parametrize(
-    ("chargeback", "meanwhile", "afterwards"),
-    [
-        (30_00, [10_00, 20_00, 0], [10_00, 15_00, 0]),
-        (40_00, [10_00, 30_00, 0], [10_00, 20_00, 0]),
-        # The last 8.00 exceed B's share. B has 10.00 left and C 30.00, so they bear 2.00 and 6.00.
-        (48_00, [10_00, 32_00, 6_00], [10_00, 24_00, 0]),
-    ],
-)
-def test_assigned_sellers_bear_the_shops_chargeback_share_until_it_is_booked(
-    chargeback, meanwhile, afterwards
-):
-    """
-    A and B are each assigned a loss of 30.00, but a refund has left A only 10.00. B bears what A
-    cannot cover, up to B's own assignment, until that shortfall is booked as the shop's cost.
-    """
-    rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
-    shares = (share("A", 10_00, standing=30_00), share("B", 40_00, standing=30_00))
-    totals = Totals(100_00, 100_00, 20_00, 20_00 + chargeback, shares=shares)
-    booked = Position(credited_minor=100_00 - chargeback, settled_minor=20_00)
-
-    assert list(divide_chargeback(totals, booked, rooms).values()) == meanwhile
-    assert list(divide_chargeback(totals, decide_position(totals), rooms).values()) == afterwards
-
-
-def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
-    """
-    The losses assigned to A and B cover the whole 40.00 chargeback, 20.00 each. A has only 10.00 left,
-    so the shop bears the other 10.00 and the disputed seller C bears nothing.
-    """
+def test_shops_part_waits_until_it_is_booked():
+    """A and B are each assigned 30.00 of 40.00, but a refund has left A only 10.00. C is disputed."""
     rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
     shares = (
-        share("A", 10_00, standing=30_00),
-        share("B", 40_00, standing=30_00),
-        share("C", 30_00, disputed=30_00),
+        Share("A", 30_00, requested_minor=20_00, standing_minor=30_00),
+        Share("B", 40_00, standing_minor=30_00),
+        Share("C", 30_00, is_disputed=True),
     )
     totals = Totals(100_00, 100_00, 20_00, 60_00, shares=shares)
-    position = decide_position(totals)
+    borne = {"A": 10_00, "B": 20_00, "C": 0}
 
+    uncovered = Position(credited_minor=60_00, settled_minor=20_00)
+    assert divide_chargeback(totals, uncovered, rooms) == (borne, 10_00, 10_00)
+    position = decide_position(totals)
     assert position.excess_minor == 10_00
-    assert divide_chargeback(totals, position, rooms) == {"A": 10_00, "B": 20_00, "C": 0}
+    assert divide_chargeback(totals, position, rooms) == (borne, 0, 0)
+
+
+def test_any_line_settles_what_an_earlier_release_has_settled():
+    totals = Totals(100_00, 100_00, 30_00, 40_00, charged_back_minor=40_00, settled_by_any_minor=30_00)
+    assert decide_position(totals) == Position(credited_minor=90_00, settled_minor=30_00)
 
 
 def test_shop_requested_refund_is_charged_once_although_its_notice_names_the_seller():
@@ -333,35 +239,77 @@ def test_unsettled_refund_does_not_shift_a_chargeback_from_the_disputed_seller()
 def test_refund_notice_keeps_funds_frozen_despite_a_won_disputes_deduction():
     order = Cart()
     order.book("chargeback", 30_00)
-    order.win_own_dispute("A", charged_back=30_00)
+    order.notify("dispute", "dispute won", 30_00, A=30_00)
     order.notify("dashboard", "refund refunded", 20_00, B=20_00)
 
     assert order.sellers_keep() == {"A": 30_00, "B": 40_00}
     assert order.freezing_cases() == {"dashboard"}
 
 
-def test_dashboard_refund_keeps_funds_frozen_despite_a_shop_requested_refunds_entry():
+def test_declared_refund_takes_no_line_of_a_case_that_names_another_seller():
     order = Cart()
     order.request_refund(B=20_00)
     order.notify("dashboard", "refund refunded", 20_00, A=20_00)
     order.book("refund", 20_00)
 
+    assert order.sellers_keep() == {"A": 40_00, "B": 20_00}
+    assert order.reserved() == 20_00
+    assert order.freezing_cases() == set()
+
+
+def test_declared_refund_keeps_its_line_if_its_notice_is_the_older_one():
+    order = Cart()
+    order.request_refund(B=20_00)
+    order.notify("declared", "refund refunded", 20_00)
+    order.book("refund", 20_00)
+    order.notify("dashboard", "refund refunded", 20_00, A=20_00)
+
     assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
+    assert order.reserved() == 0
     assert order.freezing_cases() == {"dashboard"}
 
 
-def test_chargeback_exceeding_the_named_sellers_whole_split_falls_on_the_other_seller():
-    """
-    Of the 50.00 chargeback, B bears the assigned 10.00, the disputed 10.00 and the remaining 20.00 of
-    B's split. A bears the last 10.00.
-    """
+def test_declared_refund_takes_no_line_that_is_assigned_to_another_seller():
+    order = Cart()
+    order.book("refund", 40_00)
+    order.assign("return", B=40_00)
+    order.request_refund(A=60_00)
+
+    assert order.sellers_keep() == {"A": 0, "B": 0}
+    assert order.reserved() == 60_00
+
+
+@pytest.mark.parametrize(("has_failed", "keeps", "reserved"), [(False, 0, 30_00), (True, 30_00, 0)])
+def test_chargeback_settles_a_request_only_if_it_has_failed(has_failed, keeps, reserved):
+    order = Cart()
+    order.request_refund(A=30_00)
+    order.notify("dispute", "dispute lost", 30_00, A=30_00)
+    order.book("chargeback", 30_00)
+    if has_failed:
+        order.notify("declared", "refund failed", 30_00)
+
+    assert order.sellers_keep() == {"A": keeps, "B": 40_00}
+    assert order.reserved() == reserved
+
+
+def test_notice_that_names_a_declared_refunds_seller_is_that_refund():
+    order = Cart()
+    order.request_refund(B=20_00)
+    order.notify("declared", "refund refunded", 20_00, B=20_00)
+    order.book("refund", 40_00)
+
+    assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
+    assert order.undivided() == 20_00
+
+
+def test_chargeback_beyond_what_is_named_waits():
     order = Cart()
     order.assign("loss", B=10_00)
     order.notify("dispute", "dispute lost", 10_00, B=10_00)
     order.book("chargeback", 50_00)
 
-    assert order.sellers_keep() == {"A": 50_00, "B": 0}
-    assert order.shop_bears() == 0
+    assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
+    assert order.undivided() == 30_00
 
 
 def test_failed_refunds_entry_is_not_matched_to_an_overpayment_refund():
@@ -395,10 +343,10 @@ def test_notice_of_a_refund_that_the_shop_paid_itself_freezes_no_funds():
 
 def test_sellers_bear_no_part_of_what_is_booked_as_the_shops_cost():
     """The provider deducted 40.00, of which 30.00 is booked as the shop's cost, so A bears only 10.00."""
-    totals, rooms = cart(a={"standing": 30_00}, deducted=40_00)
+    totals, rooms = cart(a={"standing_minor": 30_00}, deducted=40_00)
     booked = Position(credited_minor=90_00, rest_minor=-30_00)
 
-    assert divide_chargeback(totals, booked, rooms) == {"A": 10_00, "B": 0}
+    assert divide_chargeback(totals, booked, rooms).borne_minor == {"A": 10_00, "B": 0}
 
 
 def test_only_a_funded_order_shows_its_surplus_as_overpaid():
@@ -423,6 +371,9 @@ def test_the_sellers_and_the_shops_parts_add_up_to_the_loss():
 
         keeps = order.sellers_keep()
         sellers_bear = 100_00 - sum(keeps.values())
-        assert sellers_bear + order.shop_bears() == max(declared, refunded + charged_back)
+        assert (
+            sellers_bear + order.shop_bears() + order.undivided()
+            == refunded + charged_back + order.reserved()
+        )
         assert 0 <= keeps["A"] <= 60_00 - declared
         assert 0 <= keeps["B"] <= 40_00

@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 
 from ledger.cards.cases import Case, CaseKind, CaseOutcome
-from ledger.cards.totals import Share, Totals, decide_position, divide_chargeback
+from ledger.cards.division import decide_position, divide_chargeback
+from ledger.cards.totals import Share, Totals
 from tests.unit.ledger.cards.cart import Cart
 
 SPLITS = {"A": 60_00, "B": 40_00, "C": 25_00}
@@ -34,12 +35,12 @@ def kept(cases, *, refunds=0, chargebacks=0, declared=None, surplus=0):
         amount + surplus,
         amount - sum(rooms.values()),
         refunds + chargebacks,
-        shares=tuple(Share(id_, room, 0, 0) for id_, room in rooms.items()),
+        shares=tuple(Share(id_, SPLITS[id_], SPLITS[id_] - room) for id_, room in rooms.items()),
         charged_back_minor=chargebacks,
         cases=tuple(cases),
     )
     position = decide_position(totals)
-    borne = divide_chargeback(totals, position, rooms)
+    borne = divide_chargeback(totals, position, rooms).borne_minor
     return {id_: room - borne[id_] for id_, room in rooms.items()}, position.excess_minor
 
 
@@ -51,10 +52,12 @@ def test_each_seller_bears_their_own_losses_once_all_report_entries_are_booked()
         lost = Counter()
         declared = {id_: chance.choice((0, 0, 5_00)) for id_ in SPLITS}
         surplus = chance.choice((0, 3_50))
-        for minor in filter(None, (*declared.values(), surplus)):
-            lines["refund"] += minor
-            if chance.random() < 0.7:
-                cases.append(a_case(chance.randrange(10**9), "refund refunded", minor))
+        lines["refund"] = sum(declared.values()) + surplus
+        for id_, minor in declared.items():
+            if minor:
+                cases.append(a_case(chance.randrange(10**9), "refund refunded", minor, **{id_: minor}))
+        if surplus and chance.random() < 0.7:
+            cases.append(a_case(chance.randrange(10**9), "refund refunded", surplus))
         for _ in range(chance.randint(1, 5)):
             state = chance.choice(
                 (*_STANDING, "refund failed", "dispute won", "dispute ended", "inquiry open")
@@ -88,7 +91,8 @@ REFUND_B = a_case(2, "refund refunded", 40_00, B=40_00)
         ([OPEN_A, REFUND_B], {"refunds": 40_00}, 60_00, 0),
         ([OPEN_A, REFUND_B], {"chargebacks": 60_00}, 0, 40_00),
         ([WON_A, REFUND_B], {"chargebacks": 60_00}, 0, 40_00),
-        ([a_case(1, "dispute lost", 20_00, A=20_00)], {"chargebacks": 60_00}, 0, 40_00),
+        ([WON_A, a_case(2, "dispute lost", 40_00, B=40_00)], {"chargebacks": 40_00}, 60_00, 0),
+        ([a_case(1, "dispute lost", 20_00, A=20_00)], {"chargebacks": 60_00}, 40_00, 40_00),
         ([a_case(1, "refund failed", 40_00, B=40_00)], {"refunds": 40_00}, 60_00, 0),
         ([WON_A, a_case(2, "dispute won", 10_00, B=10_00)], {"chargebacks": 10_00}, 60_00, 30_00),
         ([a_case(1, "dispute lost", 63_50, A=60_00)], {"chargebacks": 63_50, "surplus": 3_50}, 0, 40_00),
@@ -101,6 +105,7 @@ def test_seller_bears_no_other_sellers_loss_while_report_entries_are_outstanding
 def test_dispute_naming_no_seller_is_shared_pro_rata_by_unrefunded_amounts():
     """B's refund leaves A 60.00 and B 20.00, so they bear 15.00 and 5.00 of the 20.00 dispute."""
     cart = Cart()
+    cart.let_all_share()
     cart.request_refund(B=20_00)
     cart.notify("declared", "refund refunded", 20_00, B=20_00)
     cart.notify("dispute", "dispute lost", 20_00)
@@ -127,6 +132,7 @@ def test_refund_naming_a_seller_is_not_charged_before_its_entry_is_booked():
     deducted. A loses only 15.00, a proportional share of a separate chargeback of 20.00.
     """
     cart = Cart()
+    cart.let_all_share()
     cart.request_refund(B=20_00)
     cart.notify("declared", "refund refunded", 20_00)
     cart.notify("dashboard", "refund refunded", 10_00, A=10_00)
@@ -154,7 +160,7 @@ def test_seller_bears_both_a_shop_requested_refund_and_a_provider_dashboard_refu
     assert cart.sellers_keep() == {"A": 40_00, "B": 20_00}
 
 
-def test_dashboard_refund_freezes_funds_if_other_notices_cover_all_shop_requested_refunds():
+def test_refund_beyond_the_declared_ones_freezes():
     cart = Cart()
     cart.request_refund(A=20_00, B=10_00)
     cart.notify("declared for A", "refund refunded", 20_00, A=20_00)
@@ -163,7 +169,7 @@ def test_dashboard_refund_freezes_funds_if_other_notices_cover_all_shop_requeste
     cart.book("refund", 30_00)
 
     assert cart.sellers_keep() == {"A": 40_00, "B": 30_00}
-    assert cart.freezing_cases() == {"dashboard"}
+    assert cart.freezing_cases() == {"declared for B"}
 
 
 def test_failed_refunds_entry_is_not_matched_to_a_shop_requested_refund():
@@ -187,6 +193,7 @@ def test_refund_made_at_the_provider_without_naming_a_seller_is_split_among_the_
     B's failed refund was never deducted, so it costs B nothing.
     """
     cart = Cart()
+    cart.let_all_share()
     cart.request_refund(A=20_00)
     cart.notify("declared", "refund refunded", 20_00)
     cart.notify("dashboard", "refund refunded", 10_00)
@@ -213,6 +220,7 @@ def test_unassigned_part_of_a_dispute_is_shared_among_the_sellers():
     B 10.00, so they bear 8.00 and 2.00 of the unassigned 10.00.
     """
     cart = Cart()
+    cart.let_all_share()
     cart.notify("first", "dispute lost", 30_00)
     cart.assign("first", A=20_00)
     cart.notify("second", "dispute lost", 30_00, B=30_00)
@@ -222,24 +230,10 @@ def test_unassigned_part_of_a_dispute_is_shared_among_the_sellers():
     assert cart.sellers_keep() == {"A": 32_00, "B": 8_00}
 
 
-def test_seller_of_a_fully_assigned_dispute_bears_none_of_another_disputes_chargeback():
-    """
-    B's dispute is lost for 10.00, but the provider deducts 30.00 for it. B bears all 30.00, and A only
-    the assigned 20.00.
-    """
-    cart = Cart()
-    cart.notify("first", "dispute lost", 20_00)
-    cart.assign("first", A=20_00)
-    cart.notify("second", "dispute lost", 10_00, B=10_00)
-    cart.book("chargeback", 20_00)
-    cart.book("chargeback", 30_00)
-
-    assert cart.sellers_keep() == {"A": 40_00, "B": 10_00}
-
-
 def test_chargeback_is_shared_among_sellers_although_a_refund_is_assigned_to_one():
     """The refunds leave A 40.00 and B 20.00, so they bear 20.00 and 10.00 of the 30.00 chargeback."""
     cart = Cart()
+    cart.let_all_share()
     cart.notify("dashboard", "refund refunded", 20_00)
     cart.assign("dashboard", A=20_00)
     cart.request_refund(B=20_00)
@@ -264,6 +258,7 @@ def test_deducted_failed_refund_is_borne_by_its_seller_despite_an_assigned_dispu
 
 def test_a_new_chargeback_is_shared_once_a_won_dispute_is_reversed():
     cart = Cart()
+    cart.let_all_share()
     cart.notify("dispute", "dispute won", 20_00, A=20_00)
     cart.book("chargeback", 20_00)
     cart.book("chargeback_reversal", 20_00)
@@ -278,6 +273,7 @@ def test_chargeback_reversal_is_credited_to_the_older_of_two_won_disputes():
     bear 6.00 and 3.00 of the new chargeback of 9.00.
     """
     cart = Cart()
+    cart.let_all_share()
     cart.notify("older", "dispute won", 20_00, A=20_00)
     cart.notify("newer", "dispute won", 10_00, B=10_00)
     cart.book("chargeback", 30_00)
@@ -293,16 +289,22 @@ def test_chargeback_amount_exceeding_a_won_dispute_is_shared_among_the_sellers()
     A bears 15.00 and B 5.00.
     """
     cart = Cart()
+    cart.let_all_share()
     cart.notify("dispute", "dispute won", 20_00, B=20_00)
     cart.book("chargeback", 40_00)
 
     assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
 
 
-def test_chargeback_exceeding_a_lost_dispute_is_taken_from_the_disputed_seller_first():
+def test_part_that_is_returned_of_one_of_two_disputes_waits_until_the_shop_says_which():
     cart = Cart()
-    cart.notify("dispute", "dispute lost", 30_00, B=30_00)
+    cart.notify("first", "dispute lost", 30_00, A=30_00)
+    cart.notify("second", "dispute lost", 20_00, B=20_00)
     cart.book("chargeback", 50_00)
+    cart.book("chargeback_reversal", 5_00)
+    assert cart.sellers_keep() == {"A": 35_00, "B": 25_00}
+    assert cart.undivided() == 5_00
 
-    assert cart.sellers_keep() == {"A": 50_00, "B": 0}
-    assert cart.shop_bears() == 0
+    cart.name("first", A=25_00)
+    assert cart.sellers_keep() == {"A": 35_00, "B": 20_00}
+    assert cart.undivided() == 0
