@@ -102,7 +102,8 @@ def test_closing_without_an_answer_returns_the_messages_and_ends_the_threads(url
             channel.consume(QUEUE)
             assert channel.take(TIMEOUT_SECONDS).body == b"1"
             cable.silent = True
-        assert not [thread for thread in set(threading.enumerate()) - others if "pika" in thread.name]
+        # pika tells a closed channel's thread to end, and does not wait for it.
+        wait_until(lambda: not any("pika" in thread.name for thread in set(threading.enumerate()) - others))
         cable.silent = False
         wait_until(lambda: depth(url, QUEUE) == 1)
 
