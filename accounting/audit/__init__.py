@@ -23,6 +23,8 @@ These tables are covered only in part:
   entries, orders and postings; lines also with their signed events, until those are archived.
 - `losses`: compared with signed events or operators' actions, with their answers, and with what each seller
   bears; a loss that is marked as waiting suspends the last comparison, and shows in `holdfast trace`.
+- `unnamed_losses`: a cart's sellers share no more than is dismissed there; the dismissal itself, like
+  `losses.is_shared`, is not compared with its decision.
 - `card_notices`: compared with their signed events, answers and orders, and with the cases in `losses` and
   the freezes in `disputes`; `sent_at` only until its message is archived. Not noticed, if the case is
   changed to match: marking a notice as waiting, which the relay undoes; detaching one that preceded its

@@ -4,7 +4,7 @@ Whose loss each of a card order's deductions is.
 A report's lines name no seller, and Holdfast keeps only their sums by kind: refunds and chargebacks, each
 less its reversals. These take from the sums, in turn:
 
-    1. lost and refunded cases, then open ones, each from its own kind
+    1. lost and refunded cases, then open ones, each from its own kind, as far as assignments leave lines
     2. assignments, from either kind
     3. declared refunds without a notice: refund lines, and for resolutions and failed refunds chargebacks
     4. ended, won and failed cases, from their own kind
@@ -21,6 +21,7 @@ What is left names nobody. With splits of 60.00 for A and 40.00 for B:
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Final
 
 from ledger.cards.cases import Case, CaseKind, CaseOutcome, divide_up_to, find_unreversed
@@ -84,6 +85,8 @@ class _Lines:
         self._of_unnamed_cases = Counter[CaseKind]()
         # What the sellers of each case have taken.
         self._named = Counter[str]()
+        # Until they are matched, cases leave this much to the assignments that have no case.
+        self._kept_minor = totals.assigned_minor - sum(case.assigned_minor for case in totals.cases)
         self._doubtful_minor = _find_doubtful(totals, self.match.cases)
 
     def give_to_cases(self, cases: Sequence[CaseParts]) -> None:
@@ -142,8 +145,10 @@ class _Lines:
 
     def give_to_assignments(self) -> None:
         match = self.match
-        for kind in (_DISPUTE, _REFUND):
-            match.assigned_minor += self._take_unnamed(kind, self._find_assigned_lacking())
+        # First those of the cases that name nobody, which an assignment may answer.
+        for lines_minor, kind in product((self._of_unnamed_cases, self._spare), (_DISPUTE, _REFUND)):
+            match.assigned_minor += _take_from(lines_minor, kind, self._find_assigned_lacking())
+        self._kept_minor = 0
         standing = {share.seller_id: share.standing_minor for share in self._totals.shares}
         match.borne_minor.update(divide_up_to(match.assigned_minor, standing))
 
@@ -185,7 +190,8 @@ class _Lines:
         self, case: Case, shares_minor: Mapping[SellerId, int], kind: CaseKind, *, less_minor: int = 0
     ) -> None:
         before_minor = self._named[case.case_id]
-        taken_minor = self._take(kind, sum(shares_minor.values()) - before_minor - less_minor)
+        wanted_minor = sum(shares_minor.values()) - before_minor - less_minor
+        taken_minor = self._take(kind, min(wanted_minor, self._spare.total() - self._kept_minor))
         self._named[case.case_id] += taken_minor
         self.match.taken_minor[case.case_id] += taken_minor
         self.match.borne_minor.subtract(divide_up_to(before_minor, shares_minor))

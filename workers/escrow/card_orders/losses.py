@@ -104,12 +104,12 @@ class Losses:
 
     def divide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> dict[UUID, int]:
         """Return each hold's share of a paid order's chargeback, once `refunds_minor` have left the holds."""
-        borne = self._decide(order, refunds_minor).borne_minor
+        borne = self.decide(order, refunds_minor).borne_minor
         return {
             hold.hold_id: borne[hold.key.seller_id] for hold in self.allocation.holds_of[order.payment_id]
         }
 
-    def _decide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> Division:
+    def decide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> Division:
         holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
         rooms = {id_: self.room_minor(hold) - refunds_minor.get(id_, 0) for id_, hold in holds.items()}
         return divide_chargeback(order.totals, order.position, rooms)
@@ -166,7 +166,7 @@ class Losses:
         work = self._work
         work.book_postings()
         held = [order for order in orders if self.allocation.holds_of[order.payment_id]]
-        divisions = {order.payment_id: self._decide(order) for order in held}
+        divisions = {order.payment_id: self.decide(order) for order in held}
         shares: dict[UUID, _ByKind] = {}
         for order in held:
             shares |= self._divide_by_kind(order, divisions[order.payment_id])

@@ -99,6 +99,8 @@ class _Rebooking:
         losses = Losses(work, [order.payment_id])
         if order.is_paid:
             cost_minor = losses.find_gain_minor(after) - losses.find_gain_minor(order)
+            # What begins to wait stays held, or held back.
+            cost_minor -= max(0, losses.decide(after).undivided_minor - losses.decide(order).undivided_minor)
             cost_minor -= after.position.settled_minor - order.position.settled_minor
         else:
             cost_minor = after.position.excess_minor - order.position.excess_minor

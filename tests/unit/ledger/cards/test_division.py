@@ -279,6 +279,16 @@ def test_declared_refund_takes_no_line_that_is_assigned_to_another_seller():
     assert order.reserved() == 60_00
 
 
+def test_case_takes_no_line_that_is_assigned_to_another_seller():
+    order = Cart()
+    order.book("refund", 40_00)
+    order.assign("return", B=40_00)
+    order.notify("dashboard", "refund refunded", 40_00, A=40_00)
+
+    assert order.sellers_keep() == {"A": 60_00, "B": 0}
+    assert order.freezing_cases() == {"dashboard"}
+
+
 @pytest.mark.parametrize(("has_failed", "keeps", "reserved"), [(False, 0, 30_00), (True, 30_00, 0)])
 def test_chargeback_settles_a_request_only_if_it_has_failed(has_failed, keeps, reserved):
     order = Cart()

@@ -6,6 +6,8 @@ from accounting.journal.platform_balance import find_platform_balance
 from tests.workflow_support.books import balance
 from tests.workflow_support.cards import line
 from tests.workflow_support.events import an_event, fresh, refund_requested
+from workers.escrow.card_orders.commands import DismissLoss
+from workers.query.records.unnamed_losses import find_unnamed_losses
 from workers.relay.reconciler import sweep
 
 SIGNS = {"payment": 1, "chargeback_reversal": 1, "refund_reversal": 1}
@@ -59,6 +61,14 @@ def refunds(shop):
 def scan(shop):
     sweep(shop.harness.transactions, grace_seconds=3_600, queue_depth=lambda _: 0)
     shop.harness.run()
+
+
+def let_all_share(shop):
+    """Dismiss each of the shop's losses that waits for its sellers."""
+    with shop.harness.engine.connect() as connection:
+        losses = find_unnamed_losses(connection, shop.id, limit=10_000, offset=0)
+    for loss in losses:
+        shop.command(DismissLoss(shop=shop.id, order=loss.order, why="the parcel was lost"))
 
 
 def sellers_of(shop):

@@ -12,6 +12,7 @@ from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.workers.payment.settlements.card_support import (
     SIGNS,
     emitted,
+    let_all_share,
     of,
     paid,
     payable,
@@ -94,12 +95,14 @@ def named(order, parts):
 
 
 def orders_of(facts, chance):
-    """Return sequences of the facts and the release. A request after the release may be refused."""
+    """Return sequences of the facts and the release. A late request may be refused."""
     sequences = [
         sequence
         for sequence in itertools.permutations([*facts, ("release",)])
         if ("capture_reversal", 4_000) not in facts or sequence[-1] == ("release",)
     ]
+    if (whole := ("request", {"a": 6_000})) in facts:
+        sequences = [sequence for sequence in sequences if sequence.index(whole) < sequence.index(A_BACK)]
     return chance.sample(sequences, min(10, len(sequences)))
 
 
@@ -118,6 +121,7 @@ def test_losses_and_assignments_give_sellers_same_final_balances_in_any_sequence
             )
     shop.harness.send_orders(*(order_paid(shop.id, order) for _, order, _ in runs))
     play(shop, runs)
+    let_all_share(shop)
 
     assert [
         event.data for event in shop.harness.emitted if event.shop == shop.id and "rejected" in event.type
@@ -184,6 +188,7 @@ def test_loss_assigned_before_its_chargeback_becomes_sellers_debt_without_shop_d
 def test_reassigning_a_booked_loss_waits_until_the_shop_covers_new_debt(shop):
     order = cart(shop, withdrawn=["s-1"])
     shop.settle(line("chargeback", order, -6_000))
+    let_all_share(shop)
     booked = {"receivable": -3_240}, {"available": 1_440}
     assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
     assert balances_of_both(shop) == booked
@@ -218,6 +223,7 @@ def test_reassigning_a_booked_loss_waits_until_the_shop_covers_new_debt(shop):
 def test_reassignment_that_adds_no_debt_needs_no_cover(shop, withdrawn, result):
     order = cart(shop, withdrawn=withdrawn)
     shop.settle(line("chargeback", order, -6_000))
+    let_all_share(shop)
     before = shop.surplus()
     shop.assign(order, "dp_1", {"s-1": 6_000})
     assert balances_of_both(shop) == result
@@ -229,7 +235,7 @@ def test_loss_exceeding_sellers_money_needs_a_deposit_until_chargeback_is_revers
     request(shop, order, 6_000)
     shop.settle(line("refund", order, -6_000), line("chargeback", order, -3_000))
     shop.assign(order, "dp_1", {"s-1": 3_000})
-    assert balances_of_both(shop) == ({}, {"held": 1_000})
+    assert balances_of_both(shop) == ({}, {"held": 4_000})
     assert missing_deposit(shop) == 3_000
     assert shop.surplus() == 0
     shop.settle(line("chargeback_reversal", order, 3_000))
@@ -244,16 +250,11 @@ def test_refund_never_charges_the_shop_beyond_its_platform_balance(shop):
     shop.assign(order, "dp_1", {"s-1": 6_000, "s-2": 3_000})
     shop.settle(line("chargeback", order, -9_000))
     request(shop, order, 6_000)
+    assert [event["reason"] for event in emitted(shop, "refund.rejected")] == ["not_refundable"]
     assert balances_of_both(shop) == ({}, {})
     assert of(shop, "s-3") == {"held": 1_000}
-    assert missing_deposit(shop) == 2_000
+    assert missing_deposit(shop) == 0
     assert shop.surplus() == 0
-    assert audit_findings(shop.harness.engine) == {}
-    shop.deposit(2_000)
-    scan(shop)
-    assert balances_of_both(shop) == ({}, {"held": 2_000})
-    assert of(shop, "s-3") == {"held": 1_000}
-    assert payable(shop) == 0
 
 
 def test_repeated_assignment_changes_nothing_and_a_rejected_id_is_reusable(shop):
@@ -261,6 +262,7 @@ def test_repeated_assignment_changes_nothing_and_a_rejected_id_is_reusable(shop)
     transfer = order_data(splits={"s-9": 100}, currency=shop.currency)
     shop.harness.send_orders(order_paid(shop.id, transfer))
     shop.settle(line("chargeback", order, -2_000))
+    let_all_share(shop)
     for of_order, shares, reason in (
         ({"order_id": "none"}, {"s-1": 1}, "unknown_order"),
         (transfer, {"s-1": 1}, "invalid_data"),

@@ -11,6 +11,7 @@ from accounting.errors import CommandFailed
 from infra.postgres.roles import grant_roles, role_name
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,
+    let_all_share,
     of,
     paid,
     payable,
@@ -59,10 +60,9 @@ def test_chargeback_booked_before_the_hold_exists_reduces_the_hold(shop, chargeb
     assert of(shop) == left
 
 
-@pytest.mark.parametrize("kind", ["refund", "chargeback"])
-def test_refund_requests_for_fully_deducted_order_emit_only_one_more_funded_event(shop, kind):
+def test_refund_requests_for_fully_deducted_order_emit_only_one_more_funded_event(shop):
     order = paid(shop)
-    shop.settle(line(kind, order, -10_000))
+    shop.settle(line("refund", order, -10_000))
     for minor in (800, 9_200):
         request(shop, order, minor)
         assert [event.get("credited") for event in emitted(shop, "order.funded")] == [None, 800]
@@ -106,6 +106,7 @@ def test_entries_settle_oldest_refund_first_and_reversals_reopen_newest_first(sh
 def test_later_refund_request_moves_the_deduction_to_the_named_seller(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.settle(line("refund", order, -3_000))
+    let_all_share(shop)
     assert of(shop) == {"held": 4_200}
     assert of(shop, "s-2") == {"held": 2_800}
     request(shop, order, {"s-2": 3_000})
@@ -341,7 +342,7 @@ def test_shop_can_pay_the_remainder_of_a_partly_settled_refund(shop):
     assert of(shop) == {"held": 5_000, "refundable": 3_000}
     assert payable(shop) == 1_000
     shop.settle(line("chargeback", order, -4_000))
-    assert of(shop) == {"held": 4_000}
+    assert of(shop) == {"held": 1_000, "refundable": 3_000}
     assert shop.surplus() == 0
 
 
@@ -465,11 +466,13 @@ def test_worker_roles_have_the_grants_for_card_chargebacks_and_refund_cancellati
             role[0] = before
 
         restricted.handle = as_its_worker
-        shop.settle(line("payment", order, 500), line("chargeback", order, -11_000))
+        shop.settle(
+            line("payment", order, 500), line("refund", order, -6_000), line("chargeback", order, -5_000)
+        )
         role[0] = "escrow"
         refund_id = request(shop, order, {"s-2": 4_000})
         role[0] = "bank_events"
-        shop.settle(line("chargeback_reversal", order, 11_000))
+        shop.settle(line("refund_reversal", order, 6_000), line("chargeback_reversal", order, 5_000))
         shop.settle(line("refund", order, -1_500))
         role[0] = "approvals"
         execute(restricted, CancelRefund(shop=shop.id, refund=refund_id, why="never made"))

@@ -9,7 +9,7 @@ from fractions import Fraction
 import pytest
 
 from accounting.journal.platform_balance import find_platform_balance
-from tests.integration.workers.payment.settlements.card_support import SIGNS, sellers_of
+from tests.integration.workers.payment.settlements.card_support import SIGNS, let_all_share, sellers_of
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, fresh, order_paid, refund_requested
@@ -90,15 +90,22 @@ def in_parts(facts, chance):
             yield kind, value
 
 
+def requests_first(story, sequence):
+    """A request is refused once a chargeback has left its sellers nothing for it."""
+    if story != "more than the order":
+        return list(sequence)
+    return sorted(sequence, key=lambda fact: fact[0] != "request")
+
+
 def runs_of(splits, chance, *, per_story):
     for story, story_facts in STORIES.items():
         facts = [(kind, splits if value == "all" else value) for kind, value in story_facts]
         orders = list(itertools.permutations([*facts, RELEASE]))
         for sequence in chance.sample(orders, min(per_story, len(orders))):
-            yield Run(story, splits, list(sequence))
+            yield Run(story, splits, requests_first(story, sequence))
         for _ in range(per_story // 3):
             pieces = [*in_parts(facts, chance), RELEASE]
-            yield Run(story, splits, chance.sample(pieces, len(pieces)))
+            yield Run(story, splits, requests_first(story, chance.sample(pieces, len(pieces))))
 
 
 def play(shop, runs):
@@ -138,6 +145,7 @@ def play(shop, runs):
         shop.release(*due)
         assert shop.surplus() == 0
     shop.scan()
+    let_all_share(shop)
     return credits_
 
 
@@ -148,9 +156,7 @@ def play(shop, runs):
     [("EUR", ONE, 0, 12), ("USD", THREE, 0, 9), ("GBP", THREE, 750, 3)],
     ids=["one seller", "three sellers", "with commission"],
 )
-def test_sellers_bear_the_larger_of_shop_requested_refunds_and_provider_deductions(
-    harness, currency, splits, fee_bps, per_story
-):
+def test_sellers_bear_each_refund_and_chargeback_once(harness, currency, splits, fee_bps, per_story):
     shop = CardShop(harness, currency=currency, fee_bps=fee_bps, refund_days=30)
     deposit = 10_000_000
     shop.deposit(deposit)

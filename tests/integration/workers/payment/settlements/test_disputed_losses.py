@@ -13,6 +13,7 @@ from msgspec import structs
 from sqlalchemy import text
 
 from accounting.audit.run import CHECKS
+from tests.integration.workers.payment.settlements.card_support import let_all_share
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line, loss_assigned
 from tests.workflow_support.events import (
@@ -74,7 +75,9 @@ def should_keep(facts):
     for kind, seller, minor in facts:
         deducted[seller] -= SIGNS.get(kind, 0) * minor
         declared[seller] += minor if kind in {"request", "lost"} else 0
-    named = {fact.seller for fact in facts if fact.kind in {"open", "assign"}}
+    named = {fact.seller for fact in facts if fact.kind == "assign"}
+    # A rejected complaint names nobody.
+    named |= {fact.seller for fact in facts if fact.kind == "open" and Fact("won", fact.seller) not in facts}
     # Nobody can dispute more than an item's price, so any more is a refund that the shop has not sent yet.
     if any(deducted[id_] > declared[id_] + (split if id_ in named else 0) for id_, split in SPLITS.items()):
         return None
@@ -188,31 +191,36 @@ def test_loss_assignment_under_a_disputes_id_overrides_which_seller_bears_the_ch
     assert cart.kept() == (0, 4_000)
     assert cart.listed() == []
     cart.shop.assign(cart.order, "dp", {"a": 2_000})
-    assert cart.kept() == (2_000, 2_000)
+    assert cart.kept() == (4_000, 4_000)
 
 
 def test_lost_dispute_charges_its_seller_only_the_resolved_amount(cart):
     cart.open("a")
     cart.report(chargeback=2_000, refund=1_000)
     cart.resolve(a=2_000)
-    assert cart.kept() == (3_500, 3_500)
+    assert cart.kept() == (4_000, 4_000)
 
 
-def test_won_dispute_charges_its_seller_only_the_chargeback_awaiting_reversal(cart):
+def test_won_dispute_leaves_its_chargeback_to_nobody(cart):
     cart.open("a")
     cart.report(chargeback=2_000, refund=1_000)
     cart.resolve()
-    assert cart.kept() == (3_500, 3_500)
-    cart.report(chargeback_reversal=2_000, chargeback=2_000)
-    assert cart.kept() == (4_200, 2_800)
+    assert cart.kept() == (6_000, 4_000)
 
 
-def test_seller_bears_chargeback_reported_before_but_debited_after_winning_the_dispute(cart):
+def test_chargeback_that_an_earlier_release_left_on_a_won_dispute_stays_until_its_reversal(cart):
     cart.open("a")
-    settlement_id = cart.shop.report(line("chargeback", cart.order, -6_000))
     cart.resolve()
-    cart.shop.entry(-6_000, f"PAYOUT {settlement_id}")
-    assert cart.kept() == (0, 4_000)
+    won = '[{"seller_id": "a", "kind": "won", "amount": 2000, "until": 2000}]'
+    cart.harness.execute(
+        "UPDATE losses SET dispute_shares = :won, booked_dispute_shares = :won WHERE shop_id = :shop",
+        won=won,
+        shop=cart.shop.id,
+    )
+    cart.report(chargeback=2_000)
+    assert cart.kept() == (4_000, 4_000)
+    cart.report(chargeback_reversal=2_000, chargeback=2_000)
+    assert cart.kept() == (6_000, 4_000)
 
 
 def test_closing_one_sellers_dispute_leaves_the_chargeback_with_the_other_disputed_seller(cart):
@@ -232,14 +240,15 @@ def test_chargeback_uses_up_disputed_sellers_holds_and_spares_the_other_seller(h
 
 
 @pytest.mark.parametrize(("refunded", "lost"), [(3_000, 6_000), (6_000, 3_000)])
-def test_loss_beyond_sellers_hold_falls_on_another_seller_until_shop_deposits(cart, refunded, lost):
+def test_loss_beyond_sellers_hold_waits_until_the_shop_deposits(cart, refunded, lost):
     cart.refund(refunded)
     cart.open()
     cart.report(chargeback=lost)
     assert cart.resolve(a=6_001) is not None
     assert cart.resolve(a=lost) is None
     cart.shop.deposit(2_999)
-    assert cart.kept() == (0, 1_000)
+    assert cart.kept() == (0, 4_000)
+    assert cart.shop.balances()["fees"] == 2_999
     cart.shop.deposit(1)
     assert cart.kept() == (0, 4_000)
     assert "fees" not in cart.shop.balances()
@@ -276,6 +285,7 @@ def test_dispute_predating_upgrade_also_charges_other_sellers_until_loss_is_assi
     cart.report(chargeback=6_000)
     assert cart.resolve(a=6_000) == "not_refundable"
     assert cart.resolve(a=3_000) is None
+    let_all_share(cart.shop)
     assert cart.kept() == (0, 1_000)
     assert cart.listed() == [("dp", 3_000)]
     cart.shop.assign(cart.order, "dp", {"a": 3_000})

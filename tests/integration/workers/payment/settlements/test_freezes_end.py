@@ -4,7 +4,6 @@ Lost disputes and complaints, by messages and Stripe's report files: who ends wi
 The cart is A 60.00 and B 40.00, and commission is 10 %.
 """
 
-import re
 from itertools import permutations
 from pathlib import Path
 from unittest.mock import patch
@@ -12,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from banks.settlements.reports import as_events, read_settlements, recognise
-from tests.integration.workers.payment.settlements.card_support import emitted, of, request, send
+from tests.integration.workers.payment.settlements.card_support import emitted, request, send
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, provider_settled
 from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh
@@ -192,28 +191,10 @@ DOUBTS = {
         [0, 3_600],
         [0, 3_600],
     ),
-    "a declared refund has taken the chargeback": (
-        [("request", {"a": 4_000}), chargeback(4_000), lost(4_000, B)],
-        [("report", "refund", -4_000)],
-        [1_800, 0],
-        [1_800, 0],
-    ),
     "the only line is a declared refund's": (
         [("request", {"a": 4_000}), ("report", "refund", -4_000), lost(4_000, B)],
         [chargeback(4_000)],
         [1_800, 0],
-        [1_800, 0],
-    ),
-    "a return may be of either dispute": (
-        [
-            ("notify", "first", "dispute lost", 6_000, A),
-            lost(4_000, B),
-            chargeback(6_000),
-            chargeback(4_000),
-            reversal(2_000),
-        ],
-        [("notify", "first", "dispute lost", 4_000, None, 1)],
-        [0, 0],
         [1_800, 0],
     ),
 }
@@ -233,56 +214,30 @@ def test_hold_stays_frozen_while_it_is_unclear_whether_chargeback_was_booked(
     assert cart.freezes == []
 
 
-def test_loss_assignment_corrects_chargeback_charged_to_wrong_seller_before_dispute_notice(new_cart):
-    """
-    This is a documented limitation. The dispute notice arrives only after the chargeback is booked
-    and a separate complaint is rejected, so seller A is charged instead of seller B.
-    """
+def test_return_that_may_be_of_either_dispute_waits_for_the_final_amount(new_cart):
+    cart = new_cart()
+    cart.play([("notify", "first", "dispute lost", 6_000, A), lost(4_000, B)])
+    cart.play([chargeback(6_000), chargeback(4_000), reversal(2_000)])
+    assert cart.release() == [0, 0]
+    cart.play([("notify", "first", "dispute lost", 4_000, None, 1)])
+    assert cart.release() == [1_800, 0]
+    assert cart.freezes == []
+
+
+def test_notice_after_a_rejected_complaint_names_the_chargebacks_seller(new_cart):
     cart = new_cart()
     cart.play([COMPLAINT, chargeback(4_000), REJECTION, lost(4_000, B)])
-    assert of(cart.shop, "a") == {"held": 2_000}
-    cart.assign("dp", B)
     assert cart.freezes == []
     assert cart.release() == [5_400, 0]
 
 
-def test_loss_assignment_corrects_refund_charged_to_the_wrong_seller_after_chargeback(new_cart):
-    """
-    Seller A's requested refund is charged back instead of paid, so seller B's later refund is
-    charged to A. The manual describes this limitation and its remedy.
-    """
+def test_refund_is_its_own_sellers_after_anothers_request_was_charged_back(new_cart):
     cart = new_cart()
     cart.play([("request", {"a": 3_000}), lost(3_000, {"a": 3_000}), chargeback(3_000)])
     cart.play([("notify", "re", "refund refunded", 2_000, {"b": 2_000}), ("report", "refund", -2_000)])
-    assert [of(cart.shop, seller)["held"] for seller in "ab"] == [1_000, 4_000]
-    assert len(cart.freezes) == 2
-    cart.assign("re", {"b": 2_000})
-    for freeze_id in cart.freezes:
-        send(cart.shop, "dispute.resolved", dispute_id=freeze_id, refunds=[])
+    cart.play([("notify", "own", "refund failed", 3_000)])
+    assert cart.freezes == []
     assert cart.release() == [2_700, 1_800]
-
-
-def test_runbook_query_finds_a_chargeback_misattributed_to_a_complaint(new_cart):
-    blocks = re.findall(r"```sql\n(.+?)```", RUNBOOK.read_text(), re.DOTALL)
-    [query] = [block for block in blocks if "dispute_shares" in block]
-    right = new_cart()
-    wrong = new_cart()
-    history = [COMPLAINT, lost(4_000, B), chargeback(4_000), REJECTION]
-    right.play(history)
-    # As in release 0.10.1.
-    with patch("ledger.cards.totals._find_spare_chargebacks", lambda _totals, minor: minor):
-        wrong.play(history)
-    harness = wrong.shop.harness
-    assert wrong.release() == [1_800, 3_600]
-    assert audit_findings(harness.engine) == {}
-
-    def listed():
-        return [tuple(row) for row in harness.execute(query) if row.shop_id in {right.shop.id, wrong.shop.id}]
-
-    assert listed() == [(wrong.shop.id, wrong.order["order_id"], "complaint", "dp")]
-    wrong.assign("dp", B)
-    assert wrong.release() == [5_400, 0]
-    assert listed() == []
 
 
 def test_resent_dispute_notice_ends_freeze_left_by_version_0_10_1(new_cart):

@@ -7,7 +7,6 @@ from unittest.mock import patch
 import pytest
 from msgspec import structs
 
-from ledger.cards.cases import reduce_lines
 from ledger.ids import new_id
 from schemas.outgoing import NoticeAccepted
 from tests.integration.workers.payment.settlements.card_support import (
@@ -136,7 +135,7 @@ def test_other_sellers_are_not_charged_while_a_chargeback_or_reversal_is_outstan
     shop.settle(line("chargeback", order, -6_000))
     assert has(shop) == [0, 2_700]
     shop.notify(order, "x", "dispute lost", 2_000, minute=2)
-    assert has(shop) == [0, 2_700]
+    assert has(shop) == [3_600, 2_700]
     shop.settle(line("chargeback_reversal", order, 4_000))
     assert has(shop) == [3_600, 2_700]
 
@@ -292,27 +291,25 @@ def test_refund_is_charged_to_its_own_seller_despite_assigned_and_resolved_dispu
     shop.notify(order, "x", "dispute lost", 1_000)
     shop.assign(order, "x", {"b": 1_000})
     shop.settle(line("chargeback", order, -3_000), line("refund", order, -1_000))
+    # The refund's notice may report the resolution, so its amount waits.
+    assert has(shop) == [4_000, 3_000]
+    shop.assign(order, "rest", {"a": 1_000})
     assert frozen(shop) == ""
     assert has(shop) == [3_000, 3_000]
 
 
-def test_refund_without_a_notice_is_shared_but_an_assigned_chargeback_is_not(shop, order):
+def test_refund_without_a_notice_waits_but_an_assigned_chargeback_does_not(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute lost", 2_000, shares={"b": 2_000})
     shop.settle(line("chargeback", order, -4_000), line("refund", order, -1_500))
     assert frozen(shop) == ""
-    assert has(shop) == [3_000, 1_500]
+    assert has(shop) == [4_000, 2_000]
 
 
-@pytest.mark.parametrize(("is_notice_first", "left"), [(True, [3_200, 800]), (False, [4_000, 0])])
-def test_disputes_unassigned_part_is_shared_only_if_its_notice_preceded_the_assignment(
-    shop, order, is_notice_first, left
-):
-    """
-    A notice that arrives after the assignment is ignored. The unassigned 10.00 then belongs to no
-    known dispute, and is charged to seller B, who is named in another dispute.
-    """
+@pytest.mark.parametrize("is_notice_first", [True, False])
+def test_disputes_unassigned_part_waits(shop, order, is_notice_first):
+    """A notice that arrives after the assignment is ignored, so it freezes nothing."""
     if is_notice_first:
         shop.notify(order, "x", "dispute open", 3_000)
     shop.assign(order, "x", {"a": 2_000})
@@ -321,35 +318,26 @@ def test_disputes_unassigned_part_is_shared_only_if_its_notice_preceded_the_assi
     shop.notify(order, "y", "dispute ended", 3_000, shares={"b": 3_000})
     shop.settle(line("chargeback", order, -6_000))
     assert frozen(shop) == ("ab" if is_notice_first else "")
-    assert has(shop) == left
+    assert has(shop) == [4_000, 1_000]
 
 
-def test_refund_notice_naming_the_seller_corrects_the_charge_after_a_resolved_dispute(shop, order):
-    """
-    The order also has a chargeback for a dispute that the shop resolved itself, so a refund notice
-    without shares is charged to the wrong seller. The manual describes this limitation and its
-    remedy.
-    """
+def test_unnamed_refund_beside_a_charged_back_resolution_costs_no_other_seller(shop, order):
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
     shop.notify(order, "x", "dispute lost", 1_000, shares={"b": 1_000})
     shop.notify(order, "r", "refund refunded", 2_000)
     shop.settle(line("chargeback", order, -3_000), line("refund", order, -2_000))
-    assert has(shop) == [4_000, 1_000]
-    shop.notify(order, "r", "refund refunded", 2_000, shares={"a": 2_000})
+    assert has(shop) == [4_000, 3_000]
+    shop.assign(order, "r", {"a": 2_000})
     assert frozen(shop) == ""
     assert has(shop) == [2_000, 3_000]
 
 
-def test_failed_refund_is_partly_charged_to_the_wrong_seller_until_its_reversal_is_booked(shop, order):
-    """
-    This documented limitation applies when the order also has a chargeback that is assigned to
-    another seller.
-    """
+def test_failed_refund_beside_an_assigned_chargeback_is_its_own_sellers(shop, order):
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
     shop.settle(line("chargeback", order, -2_000), line("refund", order, -2_000))
-    assert has(shop) == [3_000, 3_000]
+    assert has(shop) == [4_000, 2_000]
     shop.settle(line("refund_reversal", order, 2_000))
     assert has(shop) == [4_000, 4_000]
 
@@ -363,67 +351,27 @@ def test_dispute_in_a_foreign_currency_charges_its_seller_the_assigned_amount(sh
     assert has(shop) == [4_000, 0]
 
 
-def test_dispute_is_charged_by_its_notice_after_its_loss_assignment_is_withdrawn(shop, order):
+def test_lost_dispute_names_nobody_once_its_assignment_is_withdrawn(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
     shop.withdraw(order, "x")
     shop.settle(line("chargeback", order, -2_000))
-    assert has(shop) == [4_000, 4_000]
+    assert frozen(shop) == "ab"
+    assert has(shop) == [6_000, 4_000]
 
 
-def test_later_notice_corrects_seller_shares_that_counted_an_assigned_dispute_twice(shop, order):
-    """
-    Version 0.10.0 counted an assigned dispute twice when it divided a loss between sellers. The
-    changelog recommends another notice to correct such an order.
-    """
+def test_assigned_case_that_is_stored_with_its_whole_amount_counts_once(shop, order):
     with booking_assigned_cases_whole():
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})
         shop.notify(order, "y", "dispute ended", 4_000, shares=B)
         shop.settle(line("chargeback", order, -6_000))
-    assert has(shop) == [2_667, 1_333]
-    assert audit_findings(shop.harness.engine) == {}
-    shop.notify(order, "y", "dispute ended", 4_000, minute=1)
     assert has(shop) == [4_000, 0]
     assert audit_findings(shop.harness.engine) == {}
-
-
-def test_later_refund_corrects_seller_shares_that_counted_an_assigned_dispute_twice(shop, order):
-    """
-    Version 0.10.0 counted an assigned dispute twice when it divided a loss between sellers. The
-    changelog says that a later refund also corrects such an order.
-    """
-    with booking_assigned_cases_whole():
-        shop.notify(order, "x", "dispute lost", 2_000)
-        shop.assign(order, "x", {"a": 2_000})
-        shop.notify(order, "y", "dispute ended", 4_000, shares=B)
-        shop.settle(line("chargeback", order, -6_000))
-    assert has(shop) == [2_667, 1_333]
     request(shop, order, {"a": 1_000})
     shop.settle(line("refund", order, -1_000))
     assert has(shop) == [3_000, 0]
-    assert audit_findings(shop.harness.engine) == {}
-
-
-def test_loss_assignment_corrects_seller_shares_miscalculated_when_an_old_order_was_rebooked(shop, order):
-    """
-    Version 0.10.0 booked this order correctly, but a later notice recalculates it and charges
-    seller B 5.00 of seller A's loss. The changelog gives this example and its remedy.
-    """
-    with booking_assigned_cases_whole():
-        request(shop, order, {"a": 1_000})
-        shop.notify(order, "d", "dispute lost", 1_000)
-        shop.notify(order, "x", "refund refunded", 1_000)
-        shop.assign(order, "x", {"a": 1_000})
-        shop.notify(order, "y", "refund refunded", 1_000, shares={"a": 1_000})
-        shop.settle(line("chargeback", order, -1_000), line("refund", order, -2_000))
-    assert has(shop) == [3_000, 4_000]
-    shop.notify(order, "y", "refund refunded", 1_000, minute=1)
-    assert has(shop) == [3_500, 3_500]
-    shop.assign(order, "y", {"a": 1_000})
-    assert has(shop) == [3_000, 4_000]
-    assert frozen(shop) == ""
 
 
 def test_report_entry_of_an_assigned_loss_does_not_end_another_refunds_freeze(shop, order):
@@ -455,7 +403,7 @@ def test_refund_entry_does_not_unfreeze_a_seller_it_does_not_charge(shop, order)
     shop.release(order)
     assert of(shop, "a") == {"held": 6_000}
     shop.settle(line("refund", order, -4_000))
-    assert of(shop, "a") == {"held": 2_000}
+    assert of(shop, "a") == {"held": 6_000}
     shop.notify(order, "r1", "refund refunded", 4_000, shares={"a": 4_000})
     assert of(shop, "a") == {"available": 1_800}
     assert has(shop) == [1_800, 0]
@@ -469,18 +417,6 @@ def test_refund_notice_freezes_the_holds_when_the_matching_refund_request_is_can
     shop.release(order)
     assert frozen(shop) == "ab"
     assert has(shop) == [6_000, 4_000]
-
-
-def test_notice_with_shares_for_an_already_requested_refund_gets_a_warning(shop, order):
-    request(shop, order, {"b": 2_000})
-    shop.notify(order, "own", "refund refunded", 2_000, shares={"b": 2_000})
-    assert "send `loss.withdrawn`" in answer(shop)["warning"]
-    shop.notify(order, "r", "refund refunded", 2_000, shares={"a": 2_000}, minute=1)
-    assert "warning" not in answer(shop)
-    shop.settle(line("refund", order, -2_000), line("refund", order, -2_000))
-    send(shop, "loss.withdrawn", loss_id="own", order_id=order["order_id"])
-    assert frozen(shop) == ""
-    assert has(shop) == [4_000, 2_000]
 
 
 def test_outdated_notice_gets_a_warning_that_its_shares_were_replaced(shop, order):
@@ -517,26 +453,6 @@ def test_refund_is_charged_to_its_seller_when_anothers_refund_was_charged_back(s
     # The shop may still pay its refund, and the chargeback then falls on A.
     assert has(shop) == [4_000, 0]
     assert frozen(shop) == "a"
-
-
-def test_later_notice_corrects_a_refund_entry_wrongly_counted_against_an_assigned_dispute(shop, order):
-    """
-    An older version could count a refund entry against an assigned dispute, which the audit now
-    reports. The changelog recommends another notice to correct such an order.
-    """
-    with (
-        booking_assigned_cases_whole(),
-        patch("ledger.cards.totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)),
-    ):
-        shop.notify(order, "x", "dispute lost", 2_000)
-        shop.assign(order, "x", {"a": 2_000})
-        shop.notify(order, "r", "refund refunded", 4_000, shares=B)
-        shop.settle(line("chargeback", order, -2_000), line("refund", order, -4_000))
-    assert order["order_id"] in str(audit_findings(shop.harness.engine))
-    shop.notify(order, "r", "refund refunded", 4_000, minute=1)
-    assert has(shop) == [4_000, 0]
-    assert frozen(shop) == ""
-    assert audit_findings(shop.harness.engine) == {}
 
 
 def test_withdrawing_a_false_dispute_notice_moves_the_chargeback_to_the_right_seller(shop, order):

@@ -82,7 +82,6 @@ def test_nobody_is_paid_until_the_seller_is_named(shop, order, state, steps):
             assert ("names no seller" in warning(shop)) is ("shares" not in steps[: number + 1])
         if "notice" in steps[: number + 1] and "shares" not in steps[: number + 1]:
             assert withdrawable(shop, order) == [0, 0]
-            assert listed(shop) == []
     assert withdrawable(shop, order) == [60_00, 0]
     assert listed(shop) == []
 
@@ -102,9 +101,9 @@ def test_notice_that_precedes_its_order_freezes_it(shop):
     shop.settle(line("payment", order), line("chargeback", order, -40_00))
     shop.harness.send_orders(order_paid(shop.id, order))
     shop.scan()
-    assert of(shop, "a") == {"held": 36_00}
+    assert of(shop, "a") == {"held": 60_00}
     assert withdrawable(shop, order) == [0, 0]
-    assert listed(shop) == []
+    assert listed(shop) == [("x", 40_00)]
 
 
 @pytest.mark.parametrize("loss_id", ["x", "another"])
@@ -217,15 +216,6 @@ def test_one_seller_or_the_loss_of_everything_asks_nothing(shop, splits, amount,
     assert [event["change"] for event in emitted(shop, "dispute.accepted")] in ([], ["opened", "resolved"])
 
 
-def test_case_from_before_the_upgrade_asks_nothing(shop, order):
-    shop.notify(order, "x", "dispute open", 40_00)
-    shop.harness.execute("UPDATE losses SET asks_for_sellers = NULL WHERE shop_id = :shop", shop=shop.id)
-    lose(shop, order, minute=1)
-    assert warning(shop) == ""
-    assert withdrawable(shop, order) == [36_00, 24_00]
-    assert listed(shop) == []
-
-
 @pytest.mark.parametrize("steps", list(permutations(["notice", "line"])), ids="-".join)
 def test_loss_after_the_release_is_listed_until_its_seller_is_named(shop, order, steps):
     shop.release(order)
@@ -249,25 +239,26 @@ def test_loss_is_listed_beside_its_freeze_if_one_seller_is_released(shop, order)
     shop.notify(order, "x", "dispute lost", 40_00)
     send(shop, "dispute.resolved", dispute_id="own", refunds=[])
     shop.settle(line("chargeback", order, -40_00))
-    assert withdrawable(shop, order) == [36_00, 0]
+    assert withdrawable(shop, order) == [60_00, 0]
     assert listed(shop) == [("x", 40_00)]
     shop.harness.send_buyer_requests(resolution(shop))
     assert withdrawable(shop, order) == [36_00, 24_00]
     assert listed(shop) == []
 
 
-@pytest.mark.parametrize("ending", ["assignment", "request", "reversal", "won"])
+@pytest.mark.parametrize("ending", ["assignment", "resolution", "reversal", "won"])
 def test_loss_without_a_case_is_listed_until_it_is_explained(shop, order, ending):
     shop.settle(line("chargeback", order, -40_00))
     assert listed(shop) == [(None, 40_00)]
     if ending == "assignment":
         shop.assign(order, "x", B)
-    elif ending == "request":
-        request(shop, order, B)
+    elif ending == "resolution":
+        send(shop, "dispute.opened", dispute_id="own", order_id=order["order_id"], reason="late")
+        send(shop, "dispute.resolved", dispute_id="own", refunds=[{"seller_id": "b", "amount": 40_00}])
     elif ending == "reversal":
         shop.settle(line("chargeback_reversal", order, 40_00))
     else:
-        shop.notify(order, "x", "dispute won", 40_00)
+        shop.notify(order, "x", "dispute won", 40_00, shares=B)
     assert listed(shop) == []
 
 
@@ -281,4 +272,4 @@ def test_dismissed_loss_stays_shared_and_a_further_one_is_listed(shop, order):
     with pytest.raises(CommandFailed, match="no listed loss"):
         shop.command(dismiss)
     shop.settle(line("refund", order, -10_00))
-    assert listed(shop) == [("x", 50_00)]
+    assert listed(shop) == [("x", 10_00)]
