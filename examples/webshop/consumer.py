@@ -28,7 +28,7 @@ def handle(engine: Engine, event: Event) -> None:
         rejection = event.data["reason"] if event.type.endswith(".rejected") else None
         if event.answer_to:
             outbox.record_answer(db, event.answer_to, rejection, outbox.time_of(event))
-        if rejection or "warning" in event.data or event.type == "delivery.overdue":
+        if rejection or "warning" in event.data or event.type in {"delivery.overdue", "loss.unassigned"}:
             log.warning("%s: %s", event.type, event.data)
         if event.type == "hold.refunded":
             cards.list_refund(db, event.id, event.data)

@@ -26,7 +26,7 @@ def list_losses(
     offset: OffsetOption = 0,
     json: JsonOption = False,
 ) -> None:
-    """List the card losses that all sellers of an order share because nobody named one, oldest first."""
+    """List the card losses that name no seller, and for which a cart's money waits, oldest first."""
     with Environment(Resource.DATABASE).reading() as connection:
         require_shop(connection, shop)
         losses = find_unnamed_losses(connection, shop, limit=limit, offset=offset)
