@@ -104,13 +104,13 @@ class Reason(StrEnum):
     NOT_REFUNDABLE = "not_refundable"
     """
     Holdfast does not have that money to give back. A refund or resolution asks for more than is left of the
-    seller's share, or a dispute finds nothing still held. Released money is refundable only within the shop's
-    `--refund-days`, and while the order is funded.
+    seller's share after refunds and chargebacks, or a dispute finds nothing still held. Released money is
+    refundable only within the shop's `--refund-days`, and while the order is funded.
 
     Do not repeat it. Read the order's status, and ask for at most what is left, with a new `refund_id`; a
-    dispute stays open for another resolution. To refund released money of a card order, refund at the
-    provider, and name the seller in the `shares` of that refund's `notice.reported`. If nothing of a transfer
-    order can be refunded, settle with the buyer outside Holdfast.
+    dispute stays open for another resolution. To refund released money of a card order, refund what is left
+    at the provider, and name the seller in the `shares` of that refund's `notice.reported`. If nothing of a
+    transfer order can be refunded, settle with the buyer outside Holdfast.
     """
     CARD_DISPUTE_OPEN = "card_dispute_open"
     """
