@@ -106,11 +106,10 @@ def _due_now(order, item):
     """Return what should be held of an item, and what its seller should have earned."""
     if not order.events("order.held") or order.events("order.closed", expired=True):
         return 0, 0
-    # All sellers share a deduction until the shop names its item.
-    before = {item: item.kept - item.deducted_for_now + item.unnamed for item in order.items}
-    gross = before[item]
-    if unnamed := sum(item.unnamed for item in order.items):
-        gross -= unnamed * gross / sum(before.values())
+    gross = item.kept - item.deducted_for_now
+    # Nobody bears a deduction until the shop names its item, unless it takes all that the order has left.
+    if len(order.items) > 1 and any(other.kept - other.deducted_for_now for other in order.items):
+        gross += item.unnamed
     if not order.events("hold.released", seller_id=item.seller.id):
         return gross, 0
     return 0, 0 if order.is_recalled else item.less_commission(gross)

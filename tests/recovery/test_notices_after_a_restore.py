@@ -28,7 +28,7 @@ def test_replayed_dispute_notice_freezes_its_hold_again_but_overrides_no_newer_n
     provider.notify(disputed, "dp_1", "dispute open", 6_000, shares={"a": 6_000})
     older = provider.notify(lost, "dp_2", "dispute lost", 3_000, shares={"c": 3_000})
     frozen = shop.wait_for_event("hold.frozen", seller_id="a")
-    shop.wait_for_event("hold.restored", seller_id="d")
+    shop.wait_for_event("hold.reduced", seller_id="c")
     site.fail()
     due_at = datetime.fromisoformat(held["release_at"])
     eventually(lambda: datetime.now(UTC) > due_at, "both orders' deadline has passed", timeout_s=180)

@@ -1,13 +1,14 @@
-"""The examples and remedies of docs/reference/card-losses.md. The cart is A 60.00 and B 40.00."""
+"""The examples of docs/reference/card-losses.md. The cart is A 60.00 and B 40.00."""
 
 from collections import Counter
 
 import pytest
 
-from tests.integration.docs.recipe_support import minor, section, table
+from tests.integration.docs.recipe_support import minor, table
 from tests.integration.workers.payment.settlements.card_support import emitted, of, paid, request, send
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import dispute_opened, dispute_resolved
+from workers.escrow.card_orders.commands import DismissLoss
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 
@@ -50,6 +51,9 @@ class Cart:
         for freeze in self.shop.harness.execute(query, shop=self.shop.id):
             send(self.shop, "dispute.resolved", dispute_id=freeze.dispute_id, refunds=[])
 
+    def dismiss(self):
+        self.shop.command(DismissLoss(shop=self.shop.id, order=self.order["order_id"], why="all was lost"))
+
     def play(self, steps):
         for name, *arguments in steps:
             getattr(self, name)(*arguments)
@@ -64,6 +68,14 @@ class Cart:
             for data in emitted(self.shop, type_):
                 held[data["seller_id"]] += sign * data["amount"]
         return [held["a"], held["b"]]
+
+    def waiting(self):
+        amounts = [data["amount"] for data in emitted(self.shop, "loss.unassigned")]
+        return amounts[-1] if amounts else 0
+
+    def released(self):
+        self.shop.release(self.order)
+        return [self.shop.has("a"), self.shop.has("b")]
 
 
 def chargeback(amount):
@@ -101,15 +113,13 @@ ROWS = {
         refund(6_000),
         chargeback(6_000),
     ],
-    "an assignment of 60.00 to A": [("assign", "dp", A)],
-    "the same, once it is deducted": [("assign", "dp", A), chargeback(6_000)],
-    "an assignment of 20.00 to A": [("assign", "dp", {"a": 2_000}), chargeback(6_000)],
-    "a declared refund and an assignment, each of 60.00 for A": [
+    "a refund's notice of 40.00 for B, and a request of 60.00 for A that has no line yet": [
+        ("notify", "re", "refund refunded", 4_000, B),
+        refund(4_000),
         ("declare", A),
-        ("assign", "dp", A),
-        refund(6_000),
-        chargeback(6_000),
     ],
+    "an assignment of 60.00 to A": [("assign", "dp", A)],
+    "an assignment of 20.00 to A": [("assign", "dp", {"a": 2_000}), chargeback(6_000)],
     "a withdrawn assignment to A, and one of 40.00 to B": [
         ("assign", "first", A),
         ("withdraw", "first"),
@@ -117,94 +127,63 @@ ROWS = {
         chargeback(4_000),
     ],
     "`dispute.opened` for A": [COMPLAINT, chargeback(6_000)],
-    "the same for a mere inquiry, and an assignment of 40.00 to B": [
-        COMPLAINT,
-        ("assign", "re", B),
-        refund(4_000),
-    ],
     "`dispute.opened` for A, resolved with 20.00": [COMPLAINT, ("resolve", {"a": 2_000}), chargeback(3_000)],
-    "a declared refund of 30.00 for A, and a dispute resolved with A's 60.00": [
-        ("declare", {"a": 3_000}),
-        COMPLAINT,
-        ("resolve", A),
-        refund(3_000),
-        chargeback(6_000),
-    ],
-    "`dispute.opened` for A, won after its chargeback": [COMPLAINT, chargeback(6_000), ("resolve",)],
+    "`dispute.opened` for A, resolved without refunds": [COMPLAINT, chargeback(4_000), ("resolve",)],
 }
 
 
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("row", table("Which sellers bear it", PAGE), ids=lambda row: row[0])
 def test_card_losses_are_divided_among_sellers_as_the_table_states(harness, row):
-    deducted, a_keeps, b_keeps, shop_bears = map(minor, row[1:])
+    deducted, a_has, b_has, waits, shop_bears = map(minor, row[1:])
     cart = Cart(harness)
     cart.play(ROWS[row[0]])
     balances = cart.shop.balances()
     assert -balances["bank_cash"] == DEPOSIT + 10_000 - deducted
-    assert cart.held() == [a_keeps, b_keeps]
+    assert cart.held() == cart.held_by_events() == [a_has, b_has]
+    assert cart.waiting() == waits
     assert DEPOSIT - balances["fees"] == shop_bears
 
 
-CHARGED_BACK_RESOLUTION = [COMPLAINT, ("resolve", {"a": 2_000}), chargeback(2_000)]
-# By heading: what happens, what A and B then hold, the remedy, and what they hold after it.
-WRONG_SELLER = {
-    "A refund names nobody, and a dispute names a seller": (
-        [
-            *CHARGED_BACK_RESOLUTION,
-            ("notify", "dp", "dispute lost", 1_000, {"b": 1_000}),
-            chargeback(1_000),
-            ("notify", "re", "refund refunded", 2_000),
-            refund(2_000),
-        ],
-        [4_000, 1_000],
-        [("notify", "re", "refund refunded", 2_000, {"a": 2_000})],
-        [2_000, 3_000],
+LOST = ("notify", "dp", "dispute lost", 4_000)
+ANSWERS = {
+    "the case's notice again, with `shares` of 40.00 for B": (*LOST, B),
+    "`loss.assigned` with 40.00 for B": ("assign", "dp", B),
+    '`dispute.resolved` with the id of the case\'s freeze and `"refunds": []`: all share it': (
+        "end_freezes",
     ),
-    "A named refund has failed": (
+    "operators' `holdfast loss dismiss`: all share it": ("dismiss",),
+}
+
+
+@pytest.mark.matrix(keep=2)
+@pytest.mark.parametrize("row", table("A loss that names nobody", PAGE), ids=lambda row: row[0])
+def test_each_documented_answer_ends_the_wait_of_an_unnamed_loss(harness, row):
+    cart = Cart(harness)
+    cart.play([LOST, chargeback(4_000)])
+    assert (cart.waiting(), cart.released()) == (4_000, [0, 0])
+    cart.play([ANSWERS[row[0]]])
+    assert (cart.waiting(), cart.released()) == (0, [minor(cell) for cell in row[1:]])
+
+
+CHARGED_BACK_RESOLUTION = [COMPLAINT, ("resolve", {"a": 2_000}), chargeback(2_000)]
+# What happens, and what A and B are then released.
+MIXED_LOSSES = {
+    "a named refund has failed, and is reversed": (
         [
             *CHARGED_BACK_RESOLUTION,
             ("notify", "re", "refund refunded", 1_000, {"b": 1_000}),
             refund(1_000),
             ("notify", "re", "refund failed", 1_000, None, 1),
+            ("report", "refund_reversal", 1_000),
         ],
-        [3_500, 3_500],
-        [("report", "refund_reversal", 1_000)],
         [4_000, 4_000],
     ),
-    "A declared refund was charged back, and another refund names another seller": (
-        [
-            ("declare", {"a": 3_000}),
-            ("notify", "dp", "dispute lost", 3_000, {"a": 3_000}),
-            chargeback(3_000),
-            ("notify", "re", "refund refunded", 2_000, {"b": 2_000}),
-            refund(2_000),
-        ],
-        [1_000, 4_000],
-        [("assign", "re", {"b": 2_000}), ("end_freezes",)],
-        [3_000, 2_000],
-    ),
-    "The dispute of a declared refund names nobody": (
-        [
-            ("declare", {"a": 1_000}),
-            ("notify", "dp", "dispute lost", 1_000),
-            ("notify", "assigned", "refund refunded", 1_000),
-            ("assign", "assigned", {"a": 1_000}),
-            ("notify", "named", "refund refunded", 1_000, {"a": 1_000}),
-            chargeback(1_000),
-            refund(2_000),
-        ],
-        [3_500, 3_500],
-        [("assign", "named", {"a": 1_000})],
-        [3_000, 4_000],
-    ),
-    "You rejected a complaint before a dispute's first notice": (
-        [COMPLAINT, chargeback(4_000), ("resolve",), ("notify", "dp", "dispute lost", 4_000, B)],
-        [2_000, 4_000],
-        [("assign", "dp", B)],
+    "a complaint is rejected before a dispute's first notice": (
+        [COMPLAINT, chargeback(4_000), ("resolve",), (*LOST, B)],
         [6_000, 0],
     ),
-    "The notice of your own refund has shares": (
+    "the notice of a declared refund has shares": (
         [
             ("declare", {"b": 2_000}),
             ("notify", "own", "refund refunded", 2_000, {"b": 2_000}),
@@ -212,35 +191,26 @@ WRONG_SELLER = {
             ("notify", "re", "refund refunded", 2_000, {"a": 2_000}, 1),
             refund(2_000),
         ],
-        [6_000, 0],
-        [("withdraw", "own")],
         [4_000, 2_000],
     ),
-    "An assignment came before its case's first notice": (
+    "a part of one of two disputes is returned, and the shop says of which": (
         [
-            ("assign", "dp", {"a": 2_000}),
-            ("notify", "dp", "dispute lost", 3_000, {"a": 3_000}),
-            chargeback(3_000),
+            ("notify", "dp-a", "dispute lost", 3_000, {"a": 3_000}),
+            ("notify", "dp-b", "dispute lost", 2_000, {"b": 2_000}),
+            chargeback(5_000),
+            ("report", "chargeback_reversal", 500),
+            ("notify", "dp-a", "dispute lost", 2_500, None, 1),
         ],
-        [3_500, 3_500],
-        [("assign", "rest", {"a": 1_000})],
-        [3_000, 4_000],
+        [3_500, 2_000],
     ),
 }
-HEADINGS = [part.split("\n")[0] for part in section("When the wrong seller pays", PAGE).split("\n### ")[1:]]
 
 
 @pytest.mark.matrix(keep=2)
-@pytest.mark.parametrize("heading", HEADINGS)
-def test_documented_remedy_moves_a_loss_from_the_wrong_seller(harness, heading):
-    """
-    The test also checks that the shop can work out from its events alone that the loss was charged
-    to the wrong seller.
-    """
-    history, wrong, remedy, right = WRONG_SELLER[heading]
+@pytest.mark.parametrize("name", MIXED_LOSSES)
+def test_each_seller_of_a_cart_with_several_losses_bears_only_their_own(harness, name):
+    history, released = MIXED_LOSSES[name]
     cart = Cart(harness)
     cart.play(history)
-    assert cart.held() == cart.held_by_events() == wrong
-    cart.play(remedy)
-    cart.shop.release(cart.order)
-    assert [cart.shop.has("a"), cart.shop.has("b")] == right
+    assert cart.held() == cart.held_by_events() == released
+    assert cart.released() == released

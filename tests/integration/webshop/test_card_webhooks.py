@@ -308,7 +308,7 @@ def test_earlier_complaint_does_not_assign_a_later_chargeback_to_that_seller(sho
     shop.deliver(order, replace(LOST, amount=4_000))
     shop.exchange()
     shop.report([order], "chargeback", -4_000)
-    assert shop.balances_of(order) == ((3_600, 0), (2_400, 0))
+    assert shop.balances_of(order) == ((6_000, 0), (4_000, 0))
     shop.put(order, f"cases/{order.id}-1", B)
     shop.exchange()
     shop.release(order)
@@ -379,7 +379,7 @@ def test_staff_can_assign_and_reassign_which_seller_bears_a_card_refund(shop):
     shop.exchange()
     shop.sell(order)
     shop.report([order], "refund", -2_000)
-    assert shop.balances_of(order) == ((4_800, 0), (3_200, 0))
+    assert shop.balances_of(order) == ((6_000, 0), (4_000, 0))
     for name, held in [("A", (4_000, 4_000)), ("B", (6_000, 2_000)), ("A", (4_000, 4_000))]:
         shop.put(order, f"cases/{order.id}-1", {name: 2_000})
         shop.exchange()

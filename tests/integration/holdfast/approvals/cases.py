@@ -393,7 +393,7 @@ def a_pause(world):
 
 
 @case("loss assign")
-def a_chargeback_that_two_sellers_share(world):
+def a_chargeback_that_names_no_seller(world):
     shop = CardShop(world.harness)
     shop.settle(line("payment", order := shop.order(splits={"s-1": 6_000, "s-2": 4_000})))
     shop.settle(line("chargeback", order, -6_000))

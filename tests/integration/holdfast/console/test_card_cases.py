@@ -108,7 +108,7 @@ def test_one_operator_dismisses_a_loss_that_names_no_seller(office, ada):
     listed = ada.get("/todo?kind=unnamed_losses")
     assert f"{order['order_id']} card case dp_1 40.00 EUR Assign Dismiss" in text_of(listed)
     done = ada.run(f"/actions/loss-dismiss?shop={shop.id}", order=order["order_id"], why="lost parcel")
-    assert "keep sharing its loss of 40.00 EUR" in text_of(done)
+    assert "share its loss of 40.00 EUR" in text_of(done)
     assert order["order_id"] not in ada.read("/todo?kind=unnamed_losses")
     assert [shop.has("a"), shop.has("b")] == [36_00, 24_00]
 

@@ -120,7 +120,7 @@ def test_events_track_a_chargeback_that_notices_move_between_sellers(harness):
     cards.settle(*(line("chargeback", order, -2_000) for order in orders))
     for minute, (state, shares, of_a, of_b) in enumerate(
         (
-            ("dispute open", None, (4_800, 4_320), (3_200, 2_880)),
+            ("dispute open", None, (6_000, 5_400), (4_000, 3_600)),
             ("dispute open", {"b": 2_000}, (6_000, 5_400), (2_000, 1_800)),
             ("dispute lost", {"a": 2_000}, (4_000, 3_600), (4_000, 3_600)),
         )

@@ -5,6 +5,7 @@ import pytest
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.workflow_support.cards import CardShop, line, notice_reported
 from tests.workflow_support.events import order_paid
+from workers.escrow.card_orders.commands import DismissLoss
 from workers.ordering.handlers import record_failure
 from workers.ordering.store import block_referenced_orders, delete_processed_events
 from workers.payment.orders.handlers import receive_orders
@@ -100,6 +101,7 @@ def test_withdrawal_is_not_paid_before_pending_dispute_notice_charging_its_selle
     shop.settle(line("payment", order))
     shop.release(order)
     shop.settle(line("chargeback", order, -4_000))
+    shop.command(DismissLoss(shop=shop.id, order=order["order_id"], why="the shop does not know"))
     shop.enrol("b")
     assert shop.has("b") == 2_400
     notice = notice_reported(shop.id, order, "dp_1", "dispute lost", 4_000, shares={"b": 4_000})

@@ -30,7 +30,7 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
-from workers.escrow.card_orders.commands import CancelRefund
+from workers.escrow.card_orders.commands import CancelRefund, DismissLoss
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.disputes.commands import LostRefund, RequestRefund, ResolveDispute, adopt_refund
 from workers.query.sellers.seller_profile import read_statement_page
@@ -194,8 +194,8 @@ def test_refund_from_the_commission_is_rejected_until_the_shops_balance_covers_i
 
 def test_refund_is_rejected_if_reallocating_provider_refund_would_overdraw_the_shop(harness):
     """
-    Seller A pays 20 % commission and seller B none. The provider has refunded 100.00, and the shop
-    now assigns 80.00 of it to A. That costs the shop 6.00 more in commission, and the unassigned
+    Seller A pays 20 % commission and seller B none. They share a refund of 100.00, and the shop
+    now assigns 80.00 of it to A. That costs the shop 6.00 more in commission, and the shared
     remainder another 0.67, but the shop's balance is only 6.00.
     """
     shop = new_shop(harness, by_card=True)
@@ -207,6 +207,7 @@ def test_refund_is_rejected_if_reallocating_provider_refund_would_overdraw_the_s
     shop.release(order)
     shop.settle(line("fee", gross=0, fee=4_00))
     move(shop, [("refund", order, 100_00)])
+    shop.command(DismissLoss(shop=shop.id, order=order["order_id"], why="both items were faulty"))
     assert payable(shop) == 6_00
     answers = harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
     assert shop.surplus() == 0

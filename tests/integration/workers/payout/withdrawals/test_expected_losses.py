@@ -122,11 +122,22 @@ def test_seller_who_withdraws_all_after_each_fact_gets_the_price_of_what_was_kep
 
 def test_only_the_named_seller_waits_and_all_do_until_one_is_named(cart):
     cart.notify("dp_1", "dispute open", 4_000)
-    assert cart.withdrawable() == [3_240, 2_160]
+    assert cart.withdrawable() == [1_800, 0]
     cart.notify("dp_1", "dispute open", 4_000, of=1)
     assert cart.withdrawable() == [5_400, 0]
     cart.withdraw_all()
     cart.report("chargeback", 4_000)()
+    assert cart.accounts("in_payout") == [5_400, 0]
+    assert cart.accounts("receivable") == [0, 0]
+
+
+def test_booked_loss_that_names_nobody_stays_held_back_until_its_seller_is_named(cart):
+    cart.report("chargeback", 4_000)()
+    assert cart.accounts("available") == [5_400, 3_600]
+    assert cart.withdrawable() == [1_800, 0]
+    cart.withdraw_all()
+    cart.notify("dp_1", "dispute lost", 4_000, of=1)
+    cart.withdraw_all()
     assert cart.accounts("in_payout") == [5_400, 0]
     assert cart.accounts("receivable") == [0, 0]
 

@@ -17,7 +17,7 @@ from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import fresh, refund_requested
 from tests.workflow_support.shop_books import assert_books_agree, read_events
 from tests.workflow_support.shops import HandlerShop
-from workers.escrow.card_orders.commands import CancelRefund
+from workers.escrow.card_orders.commands import CancelRefund, DismissLoss
 from workers.escrow.carry_over.commands import CarryOverBalances
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.credits.commands import CreditSeller
@@ -232,6 +232,7 @@ def test_assigning_a_refund_to_one_seller_removes_it_from_the_other(cards):
     cards.settle(line("payment", order))
     cards.release(order)
     cards.settle(line("refund", order, -30_00))
+    cards.command(DismissLoss(shop=cards.id, order=order["order_id"], why="both items were faulty"))
     assert periods.close() == SALE | {"refunds": 15_00, "fees": 8_50, "net": 76_50}
     cards.assign(order, "re_1", {"a": 30_00})
     assert periods.close() == {"refunds": -15_00, "fees": 1_50, "net": 13_50}

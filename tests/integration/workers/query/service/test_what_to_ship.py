@@ -124,10 +124,12 @@ def test_chargeback_without_a_notice_lowers_the_amount_to_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.settle(line("payment", order))
     shop.settle(line("chargeback", order, -1_000))
-    assert kept(shop, order) == [5_400, 3_600]
+    assert kept(shop, order) == [5_000, 3_000]
+    shop.assign(order, "dp_1", {"a": 1_000})
+    assert kept(shop, order) == [5_000, 4_000]
     shop.release(order)
     shop.settle(line("chargeback", order, -4_000))
-    assert kept(shop, order) == [3_000, 2_000]
+    assert kept(shop, order) == [1_000, 0]
 
 
 def test_transfer_order_ships_only_while_paid_and_undisputed(harness, kept):
