@@ -2006,6 +2006,7 @@ CREATE TABLE public.payments (
     provider_reference text,
     settled_by uuid,
     card_rest_minor bigint,
+    undivided_minor bigint,
     CONSTRAINT payments_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT payments_cancelled_check CHECK (((cancelled_at IS NULL) OR (funded_at IS NULL))),
     CONSTRAINT payments_charged_back_check CHECK (((funded_at IS NULL) OR (charged_back_at IS NULL))),
@@ -2267,6 +2268,7 @@ CREATE TABLE public.losses (
     card_case jsonb,
     booked_card_case jsonb,
     asks_for_sellers boolean,
+    is_shared boolean,
     CONSTRAINT losses_booked_as_check CHECK ((booked_as = ANY (ARRAY['standing'::text, 'withdrawn'::text])))
 );
 
@@ -3598,7 +3600,10 @@ CREATE TABLE public.unnamed_losses (
     amount_minor bigint NOT NULL,
     dismissed_minor bigint DEFAULT '0'::bigint NOT NULL,
     case_id text,
-    listed_at timestamp with time zone NOT NULL
+    listed_at timestamp with time zone NOT NULL,
+    reported_minor bigint[],
+    waited_since timestamp with time zone,
+    waited_until timestamp with time zone
 );
 
 CREATE VIEW public.unproven_losses AS

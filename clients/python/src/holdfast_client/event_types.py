@@ -217,6 +217,13 @@ class LossRejected(TypedDict):
     order_id: NotRequired[str]
 
 
+class LossUnassigned(TypedDict):
+    order_id: str
+    amount: int
+    currency: str
+    sequence: NotRequired[int]
+
+
 class NoticeAccepted(TypedDict):
     case_id: str
     order_id: NotRequired[str]
@@ -712,6 +719,7 @@ type AnyEvent = (
     | TypedEvent[Literal["hold.unfrozen"], HoldUnfrozen]
     | TypedEvent[Literal["loss.accepted"], LossAccepted]
     | TypedEvent[Literal["loss.rejected"], LossRejected]
+    | TypedEvent[Literal["loss.unassigned"], LossUnassigned]
     | TypedEvent[Literal["notice.accepted"], NoticeAccepted]
     | TypedEvent[Literal["notice.rejected"], NoticeRejected]
     | TypedEvent[Literal["order.closed"], OrderClosed]
