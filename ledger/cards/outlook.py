@@ -136,7 +136,8 @@ def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
     resolved = {*outlook.resolved_minor.values(), sum(outlook.resolved_minor.values())}
     charged_back = {case.amount_minor for case in _list_standing_disputes(totals)}
     charged_back.add(totals.charged_back_minor)
-    return awaited_minor not in resolved & charged_back
+    # The refund lines may include that of a surplus.
+    return {awaited_minor, awaited_minor + totals.surplus_minor}.isdisjoint(resolved & charged_back)
 
 
 def _divide(totals: Totals, outlook: Outlook) -> Division:

@@ -97,13 +97,7 @@ class _Rebooking:
         if after.position == order.position and not order.chargeback_minor:
             return True
         losses = Losses(work, [order.payment_id])
-        if order.is_paid:
-            cost_minor = losses.find_gain_minor(after) - losses.find_gain_minor(order)
-            # What begins to wait stays held, or held back.
-            cost_minor -= max(0, losses.decide(after).undivided_minor - losses.decide(order).undivided_minor)
-            cost_minor -= after.position.settled_minor - order.position.settled_minor
-        else:
-            cost_minor = after.position.excess_minor - order.position.excess_minor
+        cost_minor = _find_cost(losses, order, after)
         if not self._take_cover(order, cost_minor):
             if is_requested:
                 store.write_cover(work.connection, order.shop_id, order.order_id, cost_minor)
@@ -129,3 +123,18 @@ class _Rebooking:
             return False
         self._payable[key] -= cost_minor
         return True
+
+
+def _find_cost(losses: Losses, before: CardOrder, after: CardOrder) -> int:
+    """Return the minor units of the shop's platform balance that booking an order again takes."""
+    excess_minor = after.position.excess_minor - before.position.excess_minor
+    if not before.is_paid:
+        return excess_minor
+    cost_minor = losses.find_gain_minor(after) - losses.find_gain_minor(before)
+    cost_minor -= after.position.settled_minor - before.position.settled_minor
+    undivided_minor = losses.decide(after).undivided_minor - losses.decide(before).undivided_minor
+    if undivided_minor > 0:
+        # What begins to wait stays held, or held back.
+        return cost_minor - undivided_minor
+    # What has waited may be the shop's to bear.
+    return cost_minor + min(-undivided_minor, max(0, excess_minor))

@@ -72,6 +72,9 @@ class Takeover:
     def refuse_request(self, asked_minor: Mapping[SellerId, int]) -> Refused | None:
         """Refuse a request that its sellers cannot bear beside the losses that it does not take over."""
         after = self._card.with_refund(asked_minor, is_resolution=False)
+        if after.position.settled_minor - self._card.position.settled_minor == sum(asked_minor.values()):
+            # It only records money that the buyer has.
+            return None
         if decide_position(after.totals).excess_minor <= decide_position(self._card.totals).excess_minor:
             return None
         return Refused(Reason.NOT_REFUNDABLE, "refunds: the provider has already deducted this money")

@@ -247,6 +247,23 @@ def test_loss_exceeding_sellers_money_needs_a_deposit_until_chargeback_is_revers
 
 def test_refund_never_charges_the_shop_beyond_its_platform_balance(shop):
     order = paid(shop, s_1=6_000, s_2=3_000, s_3=1_000)
+    shop.assign(order, "re_1", {"s-1": 6_000, "s-2": 3_000})
+    shop.settle(line("refund", order, -9_000))
+    request(shop, order, 6_000)
+    assert balances_of_both(shop) == ({}, {"held": 2_000})
+    assert of(shop, "s-3") == {"held": 1_000}
+    assert missing_deposit(shop) == 2_000
+    assert shop.surplus() == 0
+    assert audit_findings(shop.harness.engine) == {}
+    shop.deposit(2_000)
+    scan(shop)
+    assert balances_of_both(shop) == ({}, {"held": 2_000})
+    assert of(shop, "s-3") == {"held": 1_000}
+    assert payable(shop) == 0
+
+
+def test_request_beside_a_chargeback_of_the_same_money_is_rejected(shop):
+    order = paid(shop, s_1=6_000, s_2=3_000, s_3=1_000)
     shop.assign(order, "dp_1", {"s-1": 6_000, "s-2": 3_000})
     shop.settle(line("chargeback", order, -9_000))
     request(shop, order, 6_000)

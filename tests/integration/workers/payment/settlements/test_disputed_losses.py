@@ -293,6 +293,16 @@ def test_dispute_predating_upgrade_also_charges_other_sellers_until_loss_is_assi
     assert cart.listed() == []
 
 
+def test_the_audit_finds_a_seller_who_bears_what_does_not_name_them(cart):
+    cart.report(chargeback=4_000)
+    let_all_share(cart.shop)
+    assert broken(cart.harness, "UPDATE unnamed_losses SET dismissed_minor = 0")
+    cart.shop.assign(cart.order, "x", {"b": 4_000})
+    assert cart.kept() == (6_000, 0)
+    shares = '[{"seller_id": "a", "amount": 4000}]'
+    assert broken(cart.harness, f"UPDATE losses SET shares = '{shares}' WHERE shop_id = '{cart.shop.id}'")
+
+
 def test_the_audit_finds_shares_that_the_shop_did_not_sign(cart):
     def finds(shares):
         columns = f"dispute_shares = '{shares}', booked_dispute_shares = '{shares}'"

@@ -5,7 +5,13 @@ from collections import Counter
 
 import pytest
 
-from tests.integration.workers.payment.settlements.card_support import SIGNS, payable, scan, sellers_of
+from tests.integration.workers.payment.settlements.card_support import (
+    SIGNS,
+    let_all_share,
+    payable,
+    scan,
+    sellers_of,
+)
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, notice_reported
 from tests.workflow_support.events import dispute_resolved, fresh, order_paid, refund_requested
@@ -227,7 +233,7 @@ def draw_story(chance):
         shares = {seller: minor}
         half = minor // 2
         facts += {
-            "own": [("request", shares), *refund(id_, minor)],
+            "own": [("request", shares), *refund(id_, minor, shares)],
             # With or without its notices.
             "assigned": [
                 ("assign", shares),
@@ -349,6 +355,8 @@ def test_sellers_final_balances_do_not_depend_on_the_order_of_notices(new_shop, 
     sent = play(shop, runs)
     repeat_refused_refunds(shop, runs, sent)
     resolve_freezes(shop, [order for story, order, _ in runs if story in SHARED])
+    # For the stories whose loss has no notice.
+    let_all_share(shop)
 
     assert {answer["reason"] for answer in list_rejections(shop)} <= {"card_dispute_open", "not_refundable"}
     found = sellers_of(shop)

@@ -292,6 +292,14 @@ class Play:
             self.shop.assign(
                 self.order, "rest", {self.ids[id_]: minor for id_, minor in lost.items() if minor}
             )
+        if not self.history.is_fully_reported:
+            self.end_freezes()
+
+    def end_freezes(self):
+        """A freeze stays while a refund that has no notice may still cost its seller more."""
+        query = "SELECT dispute_id FROM disputes WHERE order_id = :order AND state = 'open'"
+        for freeze in self.shop.harness.execute(query, order=self.order["order_id"]):
+            send(self.shop, "dispute.resolved", dispute_id=freeze.dispute_id, refunds=[])
 
 
 @pytest.mark.timeout(900)
