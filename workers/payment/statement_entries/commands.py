@@ -514,8 +514,8 @@ class WriteOffEntry(_BookEntry):
             raise CommandFailed(
                 f"entry {self.line} is the debit of the unknown transfer {transfer_id}. If that is a lost"
                 " payout, its seller could withdraw the same money again: book it with `holdfast recover"
-                f" import payout --transfer {transfer_id}`. If the bank confirms that it paid no seller, add"
-                " --no-payout"
+                f" import payout` and --transfer {transfer_id}. If the bank confirms that it paid no seller,"
+                " add --no-payout"
             )
 
 
