@@ -132,7 +132,7 @@ class Case:
         return [case for case in self.order.cases if case.reference == self.order.card_reference] == [self]
 
     def _update_unnamed(self):
-        """All sellers share an order's only case until notices report that it costs money, and whose."""
+        """Nobody bears an order's only case until notices report that it costs money, and whose."""
         if self.reference != self.order.card_reference:
             return
         sent = [notice.webhook for notice in self.notices]

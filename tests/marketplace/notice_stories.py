@@ -169,7 +169,7 @@ async def _lose_naming_nobody(case):
 
 
 async def _check_frozen_beyond_the_period(order):
-    await order.shop.event("hold.reduced", order_id=order.id)
+    await order.shop.event("loss.unassigned", order_id=order.id)
     await days(order.shop.terms.delivery_days + order.protection_days + 1)
     await order.shop.world.quiet.passed()
     message = "a hold was released while a loss named nobody"
@@ -192,11 +192,11 @@ async def lets_all_sellers_share_a_refund(order, a, b):
     order.pay()
     case = Case(order, 10_00)
     case.deduct("refund")
+    await case.pass_on(case.webhook("refund refunded"))
+    await _check_frozen_beyond_the_period(order)
     for item, share in ((a, 6_00), (b, 4_00)):
         item.kept -= share
         item.refunded_late += share
-    await case.pass_on(case.webhook("refund refunded"))
-    await _check_frozen_beyond_the_period(order)
     await case.let_all_share()
 
 

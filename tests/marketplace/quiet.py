@@ -153,4 +153,15 @@ def _client_money(world):
                 spent = sum(item.kept for item in order.items) - order.discount
             if not order.is_card:
                 owed["buyers'", order] = -order.buyer.received - spent
+            # A loss that waits for its seller's name has left the bank, and may be any seller's.
+            waiting = _waiting_loss(order)
+            owed["held", order] -= waiting
+            for item in order.items:
+                if order.events("hold.released", seller_id=item.seller.id):
+                    owed["withdrawable", item.seller] -= waiting
     return +owed
+
+
+def _waiting_loss(order):
+    events = order.events("loss.unassigned")
+    return max(events, key=lambda event: event["sequence"])["amount"] if events else 0

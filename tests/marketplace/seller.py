@@ -184,7 +184,10 @@ class Seller(Subject):
     def _has_lost_money(self):
         runs = self.shop.books.find("withdrawal.accepted", "withdrawal.pending", seller_id=self.id)
         debits = self.shop.books.find("seller.debited", seller_id=self.id)
-        is_held_back = any(case.notices for order, _ in self.items for case in order.cases)
+        is_held_back = any(
+            order.events("loss.unassigned") or any(case.notices for case in order.cases)
+            for order, _ in self.items
+        )
         return debits or is_held_back or any("schedule_id" in run.data for run in runs)
 
     def new_order(self, price, *, is_card=False):

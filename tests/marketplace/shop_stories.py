@@ -279,10 +279,9 @@ async def _disputed_cart(shop, disputed_price, other_price):
 async def loses_a_dispute_about_a_refunded_item(shop):
     order, dispute = await _disputed_cart(shop, 60_00, 40_00)
     item = order.items[0]
-    shop.provider.charge_back(order, 60_00)
-    item.deducted_for_now = 60_00
-    await shop.world.quiet.passed()
     await after_sale.refund_if_possible(order, item, 30_00)
+    await shop.world.quiet.passed()
+    shop.provider.charge_back(order, 60_00)
     item.deducted_for_now = 30_00
     order.discount = 30_00
     await shop.world.quiet.passed()
