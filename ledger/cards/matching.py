@@ -48,6 +48,13 @@ class Match:
     borne_minor: Counter[SellerId] = field(default_factory=Counter)
     unnamed_minor: Counter[CaseKind] = field(default_factory=Counter)
 
+    def has_line(self, parts: CaseParts) -> bool:
+        """Return whether a case has its undeclared part. Any line is enough for another currency."""
+        taken_minor = self.taken_minor[parts.case.case_id]
+        if parts.case.is_estimate and (taken_minor or parts.own_minor):
+            return True
+        return taken_minor >= parts.undeclared_minor
+
 
 def match_deductions(totals: Totals) -> Match:
     """Return who bears each part of a paid order's deductions."""

@@ -70,11 +70,12 @@ def find_fully_charged_sellers(totals: Totals, outlook: Outlook) -> set[SellerId
     return _compare_with_booked(decide_kept(totals, outlook), totals, outlook)
 
 
-def is_loss_undivided(totals: Totals, outlook: Outlook) -> bool:
+def is_loss_unnamed(totals: Totals, outlook: Outlook) -> bool:
     """
-    Return whether a loss waits for its sellers' names, or will once its line is booked.
+    Return whether a loss lacks its sellers' names, or will once its line is booked.
 
-    The cases of `totals` have their whole amounts.
+    That includes what an earlier release has let all share while it asked for them. The cases of `totals`
+    have their whole amounts.
     """
     if len(outlook.rooms_minor) == 1:
         return False
@@ -84,7 +85,7 @@ def is_loss_undivided(totals: Totals, outlook: Outlook) -> bool:
     versions = [_project(totals, outlook, returned_minor=0)]
     if totals.is_paid:
         versions.append(totals)
-    return any(_divide(version, outlook).undivided_minor for version in versions)
+    return any(_divide(version, outlook).unnamed_minor for version in versions)
 
 
 def match_booked_lines(totals: Totals) -> Counter[str]:

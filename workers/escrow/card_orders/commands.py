@@ -22,6 +22,7 @@ from accounting.journal.platform_balance import lock_platform_balance
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.cards.division import decide_position
+from ledger.cards.matching import match_deductions
 from ledger.commission import fee_of_portion
 from ledger.ids import derive_id, refund_clawback_id
 from ledger.postings import PostingKind
@@ -376,6 +377,12 @@ class DismissLoss(Command):
             raise CommandFailed(
                 f"shop {self.shop} has no listed loss of order {self.order}: see `holdfast loss list`"
             )
+        card = find_orders(connection, [order.payment_id])[order.payment_id]
+        match = match_deductions(card.totals)
+        for parts in match.cases:
+            case = parts.case
+            if case.is_final_loss and parts.unnamed_minor and match.has_line(parts):
+                store.write_loss(connection, self.shop, self.order, case.case_id, is_shared=True)
         rebook_orders(context.work, [order])
         if order.has_cases:
             request_case_update(context.work, order.payment_id)

@@ -10,7 +10,7 @@ from typing import Final
 from ledger.cards.cases import Case, CaseOutcome
 from ledger.cards.matching import Match, match_deductions
 from ledger.cards.notices import find_exposed_sellers
-from ledger.cards.outlook import Outlook, as_booked, find_fully_charged_sellers, is_loss_undivided
+from ledger.cards.outlook import Outlook, as_booked, find_fully_charged_sellers, is_loss_unnamed
 from ledger.cards.own_refunds import CaseParts, split_cases
 from ledger.cards.totals import Totals
 from schemas.reasons import Reason
@@ -62,17 +62,12 @@ def find_freezing(totals: Totals, outlook: Outlook) -> list[Case]:
 def _lacks_line(parts: CaseParts, totals: Totals, match: Match) -> bool:
     """The shop's own refund is already reserved, so its notice needs no line."""
     case = parts.case
-    taken_minor = match.taken_minor[case.case_id]
     if parts.own_minor and not case.is_refund:
         # The declared refund may be paid in addition.
         return True
-    if case.is_estimate and (taken_minor or parts.own_minor):
-        # Any line is enough for an amount in another currency.
-        return False
-    needed_minor = parts.undeclared_minor
-    if match.assigned_minor < totals.assigned_minor:
-        needed_minor += case.assigned_minor
-    return taken_minor < needed_minor
+    if case.assigned_minor and match.assigned_minor < totals.assigned_minor:
+        return match.taken_minor[case.case_id] < parts.undeclared_minor + case.assigned_minor
+    return not match.has_line(parts)
 
 
 def find_unnamed(totals: Totals, outlook: Outlook) -> list[Case]:
@@ -90,6 +85,6 @@ def find_unnamed(totals: Totals, outlook: Outlook) -> list[Case]:
         and not (parts.case.is_estimate and parts.own_minor)
     }
     unnamed_ids -= totals.shared_case_ids
-    if not (unnamed_ids and is_loss_undivided(totals, outlook)):
+    if not (unnamed_ids and is_loss_unnamed(totals, outlook)):
         return []
     return [case for case in totals.cases if case.case_id in unnamed_ids]

@@ -63,7 +63,7 @@ def test_seller_gets_their_sales_once_although_operators_try_a_write_off(market,
         compare_payees(market.harness.engine, market.harness.transfer_tools)
     lost.withdraw(market.available()["a"])
     assert market.paid() == {"a": SALES, "b": 0}
-    assert f"recover import payout --transfer {lost.id}" in written_off.err
+    assert f"recover import payout` and --transfer {lost.id}" in written_off.err
     assert not lost.is_reported()
 
     [answer, *_] = lost.withdraw(PAYOUT, withdrawal_id=lost.withdrawal_id)

@@ -229,6 +229,29 @@ def test_what_was_shared_before_the_upgrade_stays_shared_until_it_is_named(shop,
     assert asked(shop) == [10_00, 0, 5_00]
 
 
+def test_freeze_that_asks_for_sellers_outlasts_the_upgrade(shop, order):
+    with unfinalized(shop.harness.engine, PREVIOUS_REVISION):
+        shop.notify(order, "x", "dispute lost", 40_00)
+        shop.settle(line("chargeback", order, -40_00))
+        shop.release(order)
+    shop.notify(order, "x", "dispute lost", 40_00, minute=1)
+    assert has(shop) == [0, 0]
+    shop.notify(order, "x", "dispute lost", 40_00, shares=B, minute=2)
+    assert has(shop) == [54_00, 0]
+
+
+def test_dismissal_ends_the_freeze_only_of_cases_that_have_their_line(shop, order):
+    shop.notify(order, "x", "dispute lost", 20_00)
+    shop.settle(line("chargeback", order, -20_00))
+    shop.notify(order, "r", "refund refunded", 10_00)
+    shop.command(DismissLoss(shop=shop.id, order=order["order_id"], why="the parcel was lost"))
+    shop.settle(line("refund", order, -10_00))
+    shop.release(order)
+    assert asked(shop) == [20_00, 0, 10_00]
+    shop.command(DismissLoss(shop=shop.id, order=order["order_id"], why="the postage was refunded"))
+    assert has(shop) == [37_80, 25_20]
+
+
 def test_request_that_a_chargeback_settled_before_the_upgrade_stays_settled(shop, order):
     with unfinalized(shop.harness.engine, PREVIOUS_REVISION):
         request(shop, order, {"a": 30_00})
