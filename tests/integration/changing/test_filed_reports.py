@@ -13,7 +13,8 @@ import pytest
 
 from tests.integration.changing import daily_checks, filed_reports, releases
 from tests.workflow_support import months
-from tests.workflow_support.harness import database_engine
+from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.harness import Harness, database_engine
 
 RELEASES = [folder for folder in releases.RELEASES if (folder / filed_reports.REPORTS).exists()]
 WITH_DAILY_CHECKS = [folder for folder in RELEASES if folder.name != "release_0_7_1"]
@@ -120,6 +121,29 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
         last_day = datetime.fromisoformat(end) - timedelta(days=1)
         by_bank = reports[f"holdfast report trial-balance --bank-day {last_day:%Y-%m-%d} --net-chargebacks"]
         assert imported == add(Counter(), *by_bank), name
+
+
+@pytest.mark.matrix(keep=2)
+def test_recorded_cart_takes_a_further_loss(upgraded):
+    """Its 60.00 of hana were charged back, assigned and returned. The assignment still stands."""
+    harness = Harness(upgraded)
+    [cart] = harness.execute("""
+        SELECT p.* FROM payments AS p JOIN losses USING (shop_id, order_id) WHERE loss_id = 'dp_1'
+    """)
+    shop = CardShop.__new__(CardShop)
+    vars(shop).update(harness=harness, id=cart.shop_id, provider=cart.provider, currency="EUR", on_entries={})
+    order = dict(cart._mapping)
+    before = [shop.has("hana"), shop.has("jules")]
+
+    def losses():
+        return [before[0] - shop.has("hana"), before[1] - shop.has("jules")]
+
+    shop.settle(line("chargeback", order, -6_000), line("refund", order, -1_000))
+    assert losses() == [5_400, 0]
+    shop.assign(order, "re_2", {"jules": 1_000})
+    assert losses() == [5_400, 900]
+    assert "card_losses_count_once" not in audit_findings(upgraded)
+    harness.close()
 
 
 def as_records(table):
