@@ -132,7 +132,9 @@ def test_a_credit_built_from_the_scanned_code_funds_the_order(harness, tmp_path,
     assert (head, bic, holder) == (["BCD", "002", "1", "SCT"], "BYLADEM1001", HOLDER)
     assert bool(structured) is reference.startswith("RF")
 
-    (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, iban))
+    # A reference with a space needs a pattern.
+    profile = PROFILE.replace(OURS, iban) + '[statements]\nreferences = ["TXTO-[0-9]"]\n'
+    (tmp_path / "bank.toml").write_text(profile)
     bank = Bank(harness.engine, read_profile(tmp_path / "bank.toml"))
     bank.forget_everything()
     more = (
