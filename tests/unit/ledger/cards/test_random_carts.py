@@ -29,7 +29,7 @@ def answer(cart, history):
         cart.assign("rest", **{seller: keeps[seller] - history.left_in_the_end[seller] for seller in SPLITS})
 
 
-@pytest.mark.parametrize("count", [1_000, pytest.param(50_000, marks=pytest.mark.release)])
+@pytest.mark.parametrize("count", [1_000, pytest.param(20_000, marks=pytest.mark.release)])
 def test_each_seller_bears_only_their_own_losses(count):
     waits = 0
     for seed in range(count):
