@@ -27,6 +27,7 @@ from ledger.cards.cases import (
     match_lines,
 )
 from ledger.cards.division import Division, decide_position, divide_chargeback
+from ledger.cards.matching import match_deductions
 from ledger.cards.own_refunds import find_failed_minor, split_cases, sum_shares
 from ledger.cards.totals import Share, Totals
 from ledger.ids import SellerId
@@ -130,8 +131,9 @@ def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
 
     A request that has failed gets none. Nor does a resolution beside a chargeback of just its amount.
     """
-    failed_minor = find_failed_minor(as_booked(totals, outlook))
-    awaited_minor = totals.declared_minor - failed_minor - totals.refunded_minor
+    booked = as_booked(totals, outlook)
+    own_lines_minor = match_deductions(booked).own_minor[CaseKind.REFUND]
+    awaited_minor = totals.declared_minor - find_failed_minor(booked) - own_lines_minor
     if awaited_minor <= 0:
         return False
     resolved = {*outlook.resolved_minor.values(), sum(outlook.resolved_minor.values())}

@@ -221,5 +221,7 @@ def test_reversing_a_settlements_credit_and_paying_it_again_changes_nothing(harn
         assert audit_findings(harness.engine) == {}
         assert find_violations(harness.engine) == {}
         shop.entry(net, settlement_id)
+        # A loss that is booked again waits again.
+        let_all_share(shop)
         assert standing() == before
     assert audit_findings(harness.engine) == {}

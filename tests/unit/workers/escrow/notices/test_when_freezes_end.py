@@ -192,7 +192,7 @@ def test_fully_booked_refund_or_dispute_leaves_no_freeze(incident, is_named, is_
 
 def test_charged_back_complaint_and_another_sellers_refund_are_each_borne_once():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
-    assert "B" not in history.frozen(history.after())
+    assert history.frozen(history.after()) == set()
     assert history.has(history.after()) == {"A": 30_00, "B": 20_00}
 
 
