@@ -46,7 +46,8 @@ _LASTING_SUBJECTS = "SELECT shop_id || '/' || seller_id FROM subtotals"
 _COLUMNS = """
     SELECT CAST(CAST(c.oid AS regclass) AS text) AS of_table, attname AS name,
            format_type(atttypid, NULL) AS type,
-           attname IN (SELECT attname FROM pg_attribute WHERE attidentity <> '') AS is_serial
+           attname IN (SELECT attname FROM pg_attribute WHERE attidentity <> '')
+               AND atttypid <> CAST('uuid' AS regtype) AS is_serial
     FROM pg_class AS c JOIN pg_attribute ON attrelid = c.oid
     WHERE relkind = 'r' AND relnamespace = ANY(CAST(:schemas AS regnamespace[]))
       AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
