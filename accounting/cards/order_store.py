@@ -208,7 +208,7 @@ def _keep_earlier_bookings(row: Row[Any], totals: Totals, position: Position) ->
         return totals
     if row.card_rest_minor is None:
         totals = structs.replace(totals, settled_by_any_minor=totals.declared_minor)
-    elif position.settled_minor > decide_position(totals).settled_minor:
+    elif position.settled_minor and position.settled_minor > decide_position(totals).settled_minor:
         totals = structs.replace(totals, settled_by_any_minor=position.settled_minor)
     if row.undivided_minor is not None:
         return totals
