@@ -327,7 +327,7 @@ class Play:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 80), marks=pytest.mark.release)])
-def test_each_seller_of_a_random_cart_ends_with_their_own_money(new_shop, seeds):
+def test_each_seller_of_a_random_cart_bears_only_their_own_losses(new_shop, seeds):
     shop = new_shop(fee_bps=0)
     for seed in seeds:
         play = Play(shop, seed)
