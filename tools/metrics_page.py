@@ -5,13 +5,13 @@ from pathlib import Path
 
 from prometheus_client.metrics import MetricWrapperBase
 
+from holdfast.exporter.backlog import BACKLOG_GAUGES, BACKLOG_LABELS
+from holdfast.exporter.by_hand import BY_HAND_GAUGES
+from holdfast.exporter.snapshot import Snapshot
+from holdfast.exporter.todo import TODO_GAUGES
+from holdfast.monitoring.gauges import GAUGES
 from infra.observability import metrics
 from tools.generated_table import table, with_generated
-from workers.exporter.backlog import BACKLOG_GAUGES, BACKLOG_LABELS
-from workers.exporter.by_hand import BY_HAND_GAUGES
-from workers.exporter.snapshot import Snapshot
-from workers.exporter.todo import TODO_GAUGES
-from workers.query.monitoring.gauges import GAUGES
 
 PAGE = Path(__file__).parents[1] / "docs/reference/metrics.md"
 

@@ -59,7 +59,7 @@ EXTRA_TESTS = {
     "ledger/released_share.py": ["ledger/test_named_fees.py", "workers/escrow/clawbacks/test_decisions.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
     "workers/escrow/notices/decisions.py": ["ledger/cards/test_unnamed_losses.py"],
-    "workers/payout/withdrawals/batches/decisions.py": [
+    "holdfast/office/payouts/batches/decisions.py": [
         "workers/payout/withdrawals/batches/test_reasons.py",
         "workers/payout/withdrawals/reviews/test_decisions.py",
     ],

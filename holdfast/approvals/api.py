@@ -39,12 +39,12 @@ from infra.postgres.deployment import is_production
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
 from ledger.names import is_same_person
-lazy from workers.query.operators.proposal_lists import find_done
-lazy from workers.query.operators.proposal_records import read_records
+lazy from holdfast.office.staff.proposal_lists import find_done
+lazy from holdfast.office.staff.proposal_records import read_records
 
 if TYPE_CHECKING:
     # A dataclass would load a lazy import for its annotation.
-    from workers.query.operators.proposal_records import Record
+    from holdfast.office.staff.proposal_records import Record
 
 # How long a caller waits for the outcome of a request.
 WAIT_SECONDS: Final = 10.0

@@ -25,9 +25,8 @@ _OTHER_POLICIES: Final = (
 def all_commands() -> Mapping[str, type[BaseCommand]]:
     """Import each subject's `commands.py` and `*_commands.py`, and return the commands that they define."""
     root = Path(__file__).parents[2]
-    for package in ("accounting", "workers", "holdfast/approvals"):
-        for path in sorted((root / package).rglob("*commands.py")):
-            import_module(".".join(path.relative_to(root).with_suffix("").parts))
+    for path in sorted((root / "holdfast/office").rglob("*commands.py")):
+        import_module(".".join(path.relative_to(root).with_suffix("").parts))
     return BaseCommand.defined
 
 

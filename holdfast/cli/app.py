@@ -34,67 +34,67 @@ _HELP: Final = "--help"
 # Each top-level command's summary, so that `--help` need not import them all; `make contract` writes it.
 SUMMARIES: Final = Path(__file__).with_name("summaries.json")
 
-# The top-level commands by `--help` section, each with its module in `commands/` and its name there.
+# The top-level commands by `--help` section, each with its module and its name there.
 _SECTIONS: Final = {
     "Try it locally": {
-        "demo": ("sandbox", "demo"),
-        "up": ("sandbox", "up"),
-        "down": ("sandbox", "down"),
-        "status": ("sandbox", "status"),
-        "sandbox": ("buyer", "app"),
+        "demo": ("holdfast.cli.commands.sandbox", "demo"),
+        "up": ("holdfast.cli.commands.sandbox", "up"),
+        "down": ("holdfast.cli.commands.sandbox", "down"),
+        "status": ("holdfast.cli.commands.sandbox", "status"),
+        "sandbox": ("holdfast.cli.commands.buyer", "app"),
     },
     "Get started": {
-        "init": ("deploy", "init"),
-        "deploy": ("deploy", "app"),
-        "migrate": ("database", "migrate_database"),
-        "topology": ("topology", "app"),
-        "run": ("processes", "run"),
-        "worker": ("processes", "worker"),
-        "doctor": ("doctor", "doctor"),
-        "contract": ("contract", "app"),
+        "init": ("holdfast.cli.commands.deploy", "init"),
+        "deploy": ("holdfast.cli.commands.deploy", "app"),
+        "migrate": ("holdfast.cli.commands.database", "migrate_database"),
+        "topology": ("holdfast.cli.commands.topology", "app"),
+        "run": ("holdfast.cli.commands.processes", "run"),
+        "worker": ("holdfast.cli.commands.processes", "worker"),
+        "doctor": ("holdfast.cli.commands.doctor", "doctor"),
+        "contract": ("holdfast.cli.commands.contract", "app"),
     },
     "Daily finance work": {
-        "console": ("console", "console"),
-        "suspense": ("suspense", "app"),
-        "reconcile": ("reconcile", "reconcile"),
-        "safeguarding": ("safeguarding", "safeguarding"),
-        "withdrawal": ("withdrawals", "app"),
-        "proposal": ("proposals", "app"),
+        "console": ("holdfast.cli.commands.console", "console"),
+        "suspense": ("holdfast.cli.commands.suspense", "app"),
+        "reconcile": ("holdfast.office.books.reconcile_cli", "reconcile"),
+        "safeguarding": ("holdfast.office.books.safeguarding_cli", "safeguarding"),
+        "withdrawal": ("holdfast.cli.commands.withdrawals", "app"),
+        "proposal": ("holdfast.office.staff.proposal_cli", "app"),
     },
     "Inspect": {
-        "balances": ("balances", "show_balances"),
-        "statement": ("statement", "show_statement"),
-        "report": ("reports", "app"),
-        "order": ("order_group", "app"),
-        "trace": ("trace", "trace"),
-        "audit": ("audit", "audit"),
-        "chain": ("chain", "app"),
-        "actions": ("actions", "app"),
+        "balances": ("holdfast.office.sellers.balance_cli", "show_balances"),
+        "statement": ("holdfast.office.sellers.statement_cli", "show_statement"),
+        "report": ("holdfast.office.books.cli", "app"),
+        "order": ("holdfast.cli.commands.order_group", "app"),
+        "trace": ("holdfast.office.history.cli", "trace"),
+        "audit": ("holdfast.office.books.audit_cli", "audit"),
+        "chain": ("holdfast.office.books.chain_cli", "app"),
+        "actions": ("holdfast.office.staff.activity_cli", "app"),
     },
     "Money": {
-        "payouts": ("payouts", "app"),
-        "releases": ("releases", "app"),
-        "refund": ("refunds", "app"),
-        "dispute": ("disputes", "dispute_app"),
-        "loss": ("losses", "app"),
-        "clawback": ("clawbacks", "app"),
-        "book": ("suspense", "book_app"),
+        "payouts": ("holdfast.office.payouts.cli", "app"),
+        "releases": ("holdfast.office.orders.release_cli", "app"),
+        "refund": ("holdfast.office.refunds.cli", "app"),
+        "dispute": ("holdfast.cli.commands.disputes", "dispute_app"),
+        "loss": ("holdfast.office.cards.loss_cli", "app"),
+        "clawback": ("holdfast.office.sellers.clawback_cli", "app"),
+        "book": ("holdfast.cli.commands.suspense", "book_app"),
     },
     "Shops and banks": {
-        "shop": ("shops", "app"),
-        "seller": ("sellers", "app"),
-        "bank": ("banks", "app"),
-        "provider": ("providers", "app"),
-        "events": ("events", "app"),
+        "shop": ("holdfast.cli.commands.shops", "app"),
+        "seller": ("holdfast.office.sellers.cli", "app"),
+        "bank": ("holdfast.office.bank.cli", "app"),
+        "provider": ("holdfast.office.cards.cli", "app"),
+        "events": ("holdfast.cli.commands.events", "app"),
     },
     "Administration": {
-        "operator": ("operators", "app"),
-        "limit": ("approval_limits", "app"),
-        "keys": ("keys", "app"),
-        "database": ("database", "app"),
-        "quarantine": ("quarantine", "app"),
-        "retention": ("retention", "app"),
-        "recover": ("recover", "app"),
+        "operator": ("holdfast.office.staff.cli", "app"),
+        "limit": ("holdfast.office.staff.limit_cli", "app"),
+        "keys": ("holdfast.office.keys.cli", "app"),
+        "database": ("holdfast.cli.commands.database", "app"),
+        "quarantine": ("holdfast.office.repair.quarantine.cli", "app"),
+        "retention": ("holdfast.cli.commands.retention", "app"),
+        "recover": ("holdfast.office.repair.cli", "app"),
     },
 }
 _SECTION_OF: Final = {word: section for section, commands in _SECTIONS.items() for word in commands}
@@ -158,7 +158,7 @@ def _declare_app(*words: str) -> typer.Typer:
 def _add(app: typer.Typer, word: str) -> None:
     section = _SECTION_OF[word]
     module, name = _SECTIONS[section][word]
-    found = getattr(import_module(f"holdfast.cli.commands.{module}"), name)
+    found = getattr(import_module(module), name)
     if isinstance(found, typer.Typer):
         app.add_typer(found, name=word, rich_help_panel=section)
     else:

@@ -23,3 +23,8 @@ def print_paging_hint(shown: int, *, limit: int | None, offset: int) -> None:
     """Print how to get the next page, if this one is full."""
     if shown == limit:
         print_line(f"there may be more: --offset {offset + shown}")
+
+
+def with_reason(state: str, reason: str | None) -> str:
+    """Return a state with its reason in brackets, if it has one."""
+    return f"{state} ({reason})" if reason else state

@@ -10,26 +10,23 @@ from starlette.routing import BaseRoute, Mount
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from holdfast.console.pages import (
-    actions,
-    activity,
-    approvals,
-    bank,
-    lists,
-    login,
-    names,
-    overview,
-    quarantine,
-    records,
-    reports,
-    search,
-    seller,
-    shops,
-    suspense,
-    taking,
-)
+from holdfast.console.pages import actions, login
 from holdfast.console.protection import SITE
 from holdfast.console.web import Call, Console, PageError, show_error
+from holdfast.office.bank import pages as bank
+from holdfast.office.bank import taking_pages as taking
+from holdfast.office.books import pages as reports
+from holdfast.office.history import pages as records
+from holdfast.office.history import search_pages as search
+from holdfast.office.overview import list_pages as lists
+from holdfast.office.overview import pages as overview
+from holdfast.office.repair.quarantine import pages as quarantine
+from holdfast.office.sellers import name_pages as names
+from holdfast.office.sellers import pages as seller
+from holdfast.office.shops import pages as shops
+from holdfast.office.staff import activity_pages as activity
+from holdfast.office.staff import proposal_pages as approvals
+from holdfast.office.suspense import pages as suspense
 from holdfast.web_protection import Protection
 
 ROUTES: list[BaseRoute] = [

@@ -20,11 +20,11 @@ from sqlalchemy.exc import DBAPIError, OperationalError
 from starlette.responses import Response
 
 from holdfast.console.config import with_login
+from holdfast.console.login_store import SessionLogin, read_session_login
 from holdfast.console.repeats import Repeats
 from infra.postgres.engine import create_database_engine
 from infra.postgres.revisions import too_old_problem
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
-from workers.query.operators.logins import SessionLogin, read_session_login
 
 log = structlog.get_logger(__name__)
 

@@ -8,11 +8,12 @@ from dataclasses import dataclass, field, replace
 from datetime import date
 from functools import partial
 from http import HTTPStatus
+from pathlib import Path
 from typing import Final, Self
 from urllib.parse import parse_qsl
 
 import structlog
-from jinja2 import Environment, PackageLoader, StrictUndefined
+from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from sqlalchemy import Connection
 from sqlalchemy.exc import DataError, SQLAlchemyError
 from starlette.concurrency import run_in_threadpool
@@ -26,18 +27,18 @@ from holdfast.approvals.api import Operator
 from holdfast.console import formats
 from holdfast.console.forms.catalogue import FORMS
 from holdfast.console.identities import UnknownIdentity, read_identities
+from holdfast.console.login_store import SessionLogin
 from holdfast.console.multipart import is_multipart, parse_multipart
-from holdfast.console.readings import Readings
 from holdfast.console.sessions import Answer, Session, Sessions
-from holdfast.console.takes import Takes
+from holdfast.office.bank.takes import Takes
+from holdfast.office.history.places import explain_place
+from holdfast.office.history.reasons import explain
+from holdfast.office.overview.readings import Readings
+from holdfast.office.payouts.facts import describe_account
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
-from workers.payout.withdrawals.facts import describe_account
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, summarize
 from workers.query.listing.paging import BadCursor, plan_for_pages
-from workers.query.operators.logins import SessionLogin
-from workers.query.trace.places import explain_place
-from workers.query.trace.reasons import explain
 
 log = structlog.get_logger(__name__)
 
@@ -70,8 +71,11 @@ _FILTERS: Final = (
     describe_account,
     summarize,
 )
+_PACKAGE: Final = Path(__file__).parents[1]
+# The console's own templates, and each noun's. They share one namespace.
+TEMPLATE_FOLDERS: Final = (_PACKAGE / "console/templates", *sorted(_PACKAGE.glob("office/*/templates")))
 _TEMPLATES: Final = Environment(
-    loader=PackageLoader("holdfast.console"),
+    loader=FileSystemLoader(TEMPLATE_FOLDERS),
     autoescape=True,
     undefined=StrictUndefined,
     finalize=formats.as_text,

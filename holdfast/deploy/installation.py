@@ -76,7 +76,7 @@ from infra.settings import (
 )
 from ledger.names import person
 from ledger.references import comparable
-from workers.banking.accounts.store import find_bank_accounts
+from workers.banking.account_store import find_bank_accounts
 
 # Where the Compose file and the Kubernetes manifests mount the certificate authority.
 CONTAINER_CA_FILE: Final = f"/etc/holdfast/{CA_FILE}"

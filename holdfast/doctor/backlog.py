@@ -8,7 +8,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.policy import Resource
 from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
-from workers.query.monitoring.backlog import read_backlogs
+from holdfast.monitoring.backlog import read_backlogs
 
 _NAME: Final = "backlog"
 _REMEDY: Final = "add processes to that pool; if the number does not fall, read its logs"

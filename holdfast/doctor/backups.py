@@ -6,14 +6,14 @@ from typing import Final
 from sqlalchemy import Connection
 
 from holdfast.doctor.diagnosis import Diagnosis
-from infra.settings import Settings
-from workers.query.monitoring.backups import (
+from holdfast.monitoring.backups import (
     ExpectedBackup,
     find_expected_backups,
     is_standby,
     read_uptime_seconds,
 )
-from workers.query.monitoring.health import find_gauge
+from holdfast.monitoring.health import find_gauge
+from infra.settings import Settings
 
 _MIB: Final = 1 << 20
 # These three are the thresholds of the alerts in backups.yaml.

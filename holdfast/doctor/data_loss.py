@@ -6,9 +6,9 @@ from typing import Final
 from sqlalchemy import Connection
 
 from holdfast.doctor.diagnosis import Diagnosis
+from holdfast.monitoring import health
 from infra.postgres.states import LossState
 from workers.payout.pauses.decisions import AFTER_REPLAY
-from workers.query.monitoring import health
 from workers.recovery.data_loss_store import find_losses
 from workers.recovery.stream_gaps import REPUBLISH
 

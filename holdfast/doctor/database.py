@@ -22,6 +22,9 @@ from holdfast.doctor.running import DoctorCheck, run_checks
 from holdfast.doctor.server import check_collation, check_server
 from holdfast.doctor.versions import check_versions
 from holdfast.failures import database_place, diagnose_database_error
+from holdfast.monitoring import health
+from holdfast.monitoring.health import count_unresolved
+from holdfast.office.repair.quarantine.store import count_open
 from infra.keys.own import find_own_public_keys
 from infra.keys.reencryption import count_under_other_keys
 from infra.keys.vault import open_vault
@@ -37,10 +40,7 @@ from workers.escrow.interruptions.api_store import find_api_state
 from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.payout.withdrawals.store import count_in_review
-from workers.quarantine.store import count_open
-from workers.query.monitoring import health
-from workers.query.monitoring.health import count_unresolved
-from workers.shops.collection.store import find_shops_with_neither
+from workers.shops.collection_store import find_shops_with_neither
 
 # Signature and lockout times have minutes of tolerance, so a skew of seconds is harmless.
 _MAX_SKEW_SECONDS = 10.0

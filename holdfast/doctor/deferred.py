@@ -9,11 +9,11 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.actions.policy import Resource
 from holdfast.doctor.broker import worker_of
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
+from holdfast.monitoring import health
 from infra.messaging.queue_progress import find_silent_consumers
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
 from infra.rabbitmq.messages import dead_letter_queue
 from infra.rabbitmq.queue_depth import Seen, look_at_queues
-from workers.query.monitoring import health
 
 _NAME: Final = "deferred work"
 # Work normally waits for a second or two.

@@ -8,8 +8,8 @@ from sqlalchemy import Connection
 
 from accounting.operators.store import find_operators, is_owner
 from holdfast.doctor.diagnosis import Diagnosis
+from holdfast.monitoring import health
 from infra.postgres.deployment import are_logins_enforced, is_production
-from workers.query.monitoring import health
 
 _REGISTER: Final = "register each with `holdfast operator add NAME --login LOGIN --role ROLE`"
 _IGNORED: Final = "HOLDFAST_CLAIM_SECOND_NAME_ABOVE_MINOR"

@@ -9,10 +9,10 @@ from sqlalchemy import Connection
 from holdfast.doctor.diagnosis import Diagnosis
 from holdfast.doctor.environment import not_set
 from holdfast.doctor.shops import name_some
+from holdfast.monitoring import health
 from infra.settings import Settings
 from ledger.ids import ShopId
 from workers.payout.identity.links.store import find_shops_with_page
-from workers.query.monitoring import health
 
 _NAME: Final = "passkeys"
 _RESTART: Final = "restart `sellers`, `api` and `payout`"

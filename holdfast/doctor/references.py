@@ -8,8 +8,8 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.actions.policy import Resource
 from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
 from holdfast.doctor.shops import name_some
+from holdfast.monitoring.references import ShopReferences, find_shops_taking
 from ledger.references import derive_reference
-from workers.query.monitoring.references import ShopReferences, find_shops_taking
 
 _MAX_CHARACTERS: Final = 18
 

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from sqlalchemy import Connection
 
 from holdfast.doctor.diagnosis import Diagnosis
+from holdfast.monitoring.health import has_collation_changed, quote_database_name
 from infra.postgres.fitness import find_risks
 from infra.settings import Settings
-from workers.query.monitoring.health import has_collation_changed, quote_database_name
 
 
 def check_server(connection: Connection, settings: Settings) -> Diagnosis:

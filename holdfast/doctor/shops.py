@@ -10,6 +10,10 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.actions.policy import Resource
 from holdfast.doctor.broker import access_refused, not_checked
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
+from holdfast.monitoring import health
+from holdfast.office.shops.balances import find_closing_shops
+from holdfast.office.shops.remaining_store import find_remaining
+from holdfast.office.shops.webhooks import find_failing_shops
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
 from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
@@ -17,10 +21,6 @@ from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Settings
 from ledger.ids import ShopId
-from workers.query.monitoring import health
-from workers.query.shops.balances import find_closing_shops
-from workers.query.shops.webhooks import find_failing_shops
-from workers.shops.remaining_store import find_remaining
 from workers.webhooks.store import count_processes, find_endpoints
 
 _NAME: Final = "shops"

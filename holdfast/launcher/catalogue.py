@@ -100,7 +100,7 @@ _DECLARED: Final = (
     ),
     Process(
         "exporter",
-        "workers.exporter.worker",
+        "holdfast.exporter.worker",
         "exports ledger metrics",
         role="viewer",
         host_port=9470,

@@ -19,18 +19,18 @@ from accounting.day_close.checks import check_day
 from accounting.journal.account_statements import read_statement
 from holdfast.console.app import ROUTES
 from holdfast.console.config import read_exposure
-from holdfast.console.pages.lists import LISTS
 from holdfast.console.server import serving
 from holdfast.console.web import Console
 from holdfast.gateway.reads import READS
+from holdfast.monitoring.backlog import read_backlogs
+from holdfast.monitoring.gauges import GAUGES
+from holdfast.office.overview.list_pages import LISTS
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import parse_settings
 from tests.ageing.history import History, connected, count_rows_read
 from workers.payout.withdrawals.scheduled.planning import Planner
-from workers.query.monitoring.backlog import read_backlogs
-from workers.query.monitoring.gauges import GAUGES
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.service.snapshots import Snapshots
 from workers.relay.loops import create_high_water, plan_loops
 from workers.relay.reconciler import JOBS, RECONCILED_QUEUES, Round

@@ -11,6 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from accounting.safeguarding.shortfall_store import find_shortfalls
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_tasks
 from tests.console.browser import inspect, log_in
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.command_support.file_debits import add_debit_to_another_account
@@ -23,7 +24,6 @@ from tests.integration.holdfast.console.chores import (
     cart_with_a_chargeback,
     record_days,
 )
-from workers.query.operators.tasks import Overdue, TaskKind, find_tasks
 
 PROCESSES = ("payment", "bank-events", "escrow", "payout", "query", "relay", "approvals", "bank")
 # No command ends these: they go when their cause does. test_to_do.py has them.

@@ -7,13 +7,13 @@ from zoneinfo import ZoneInfo
 import pytest
 from playwright.sync_api import expect
 
+from holdfast.office.sellers.clawback_commands import AddClawback
 from tests.console.browser import inspect
 from tests.console.seller_browser import CATALOGUES, Phone
 from tests.integration.holdfast.sellers.market import Bank, Market
 from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
-from workers.escrow.clawbacks.commands import AddClawback
 from workers.query.sellers import sales
 
 TOTALS = "**/statement-totals?*"

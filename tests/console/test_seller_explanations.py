@@ -22,7 +22,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
-from workers.payout.transfers.commands import BorneBy, book_difference
+from workers.payout.transfers.differences import BorneBy, book_difference
 
 
 @pytest.fixture(scope="module")

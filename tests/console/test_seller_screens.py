@@ -7,6 +7,9 @@ from zoneinfo import ZoneInfo
 import pytest
 from playwright.sync_api import expect
 
+from holdfast.office.cards.commands import AddProvider
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.sellers.erasure.commands import EraseSeller
 from tests.console.browser import inspect
 from tests.console.seller_browser import CATALOGUES, PHONE, Phone
 from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
@@ -24,9 +27,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
 from tests.workflow_support.shops import start_periods_at_delivery
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payment.settlements.commands import AddProvider
-from workers.payout.erasure.commands import EraseSeller
 from workers.payout.instructions import BankStatus, TransferAnswer
 from workers.query.sellers import sales
 

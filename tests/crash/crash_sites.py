@@ -35,7 +35,7 @@ from tests.workflow_support.schemas import schema_variable
 from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
 from tests.workflow_support.system import Terminal
 from workers.shops.store import ensure_bank
-from workers.shops.terms.store import Terms, insert_shop
+from workers.shops.terms_store import Terms, insert_shop
 
 DAY_SECONDS = 1
 # For what must happen while money is held: no machine is so slow that a period of such days ends by itself.

@@ -12,6 +12,7 @@ from accounting.errors import Deferred
 from holdfast.approvals import store
 from holdfast.approvals.executor import Executor
 from holdfast.approvals.worker import execute_all
+from holdfast.office.bank.files.adding_commands import AddBankFiles
 from infra import failpoints
 from infra.settings import load_settings
 from tests.crash.named_points import read_named_points
@@ -22,7 +23,6 @@ from tests.workflow_support.by_hand import BankByHand, zipped
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.iso_connector import TABLES, Died, dying_at, written
-from workers.banking.files.adding_commands import AddBankFiles
 
 PLACES = [
     *(f"bank files add: {place}" for place in read_named_points().places_of_a_step),

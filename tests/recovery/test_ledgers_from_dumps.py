@@ -21,6 +21,7 @@ from holdfast.cli import app as cli
 from holdfast.doctor.database import check_database
 from holdfast.environment import Environment
 from holdfast.gateway.feed import FeedQuery, read_page
+from holdfast.office.payouts.pause_commands import ResumePayouts
 from holdfast.sandbox.postgres import PrivatePostgres
 from infra.postgres.roles import GRANTS, grant_roles, role_name, role_statements
 from infra.rabbitmq.availability import Availability
@@ -29,7 +30,6 @@ from tests.recovery.transaction_ids import GROW_OLD
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.races import wait_for_autovacuum
-from workers.payout.pauses.commands import ResumePayouts
 from workers.runtime.database_watch import DatabaseWatch
 from workers.runtime.process import WrongDeployment, check_deployment
 

@@ -32,6 +32,8 @@ MAY_HAVE_SQL = (
     "*_store.py",
     "accounting/audit/*",
     "workers/query/*",
+    "holdfast/office/*",  # its lists and figures; the next test keeps SQL out of its commands and pages
+    "holdfast/monitoring/*",
     "infra/*",
     "accounting/derived_ids.py",  # fragments for stores and the audit; it runs none
     "accounting/journal/*",  # the ledger's store
@@ -127,6 +129,14 @@ def test_sql_is_only_in_stores_the_audit_the_read_model_and_infra():
     assert sorted(path for path in elsewhere if has_sql(sources()[path])) == []
 
 
+def test_commands_and_pages_of_the_back_office_have_no_sql():
+    callers = [
+        path for path in sources() if re.fullmatch(r"holdfast/office/.*(commands|cli|pages)\.py", path)
+    ]
+    assert "holdfast/office/refunds/commands.py" in callers
+    assert [path for path in callers if has_sql(sources()[path])] == []
+
+
 def test_sql_detector_recognises_raw_text_and_sqlalchemy_core():
     assert has_sql(ast.parse('connection.exec_driver_sql("SELECT 1")'))
     assert has_sql(ast.parse("from sqlalchemy import select"))
@@ -148,7 +158,7 @@ def test_only_entry_points_import_the_command_line():
     importers = [
         path
         for path, tree in sources().items()
-        if not path.startswith("holdfast/cli/") and not path.endswith("/__main__.py")
+        if not path.startswith("holdfast/cli/") and not path.endswith(("/__main__.py", "cli.py"))
         if any(name.startswith("holdfast.cli") for name in imported(tree).values())
     ]
     assert importers == []

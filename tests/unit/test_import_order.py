@@ -1,6 +1,5 @@
 """The import contracts order each package's subjects, and their exceptions only shrink."""
 
-import re
 import shutil
 import subprocess
 import sys
@@ -26,31 +25,20 @@ UPWARDS = {
 }
 
 
-def frees_operator_commands(ignored, package):
-    pool = ".".join(package.split(".")[:2])
-    return re.fullmatch(rf"{pool}\.(\*\*\.commands|[\w.]+_commands) -> {pool}\.\*\*", ignored)
-
-
 def test_import_contract_exceptions_do_not_increase():
-    exceptions = {
-        contract["name"]: [
-            ignored
-            for ignored in contract.get("ignored_imports", ())
-            if not any(frees_operator_commands(ignored, pool) for pool in POOLS if ORDERS[pool] is contract)
-        ]
-        for contract in LINTER["contracts"]
-    }
+    exceptions = {package: contract.get("ignored_imports", ()) for package, contract in ORDERS.items()}
+    del exceptions["holdfast.office"]
     assert [exception for listed in exceptions.values() for exception in listed if "*" in exception] == []
     assert {name: len(listed) for name, listed in exceptions.items() if listed} == {
-        "order of the workers' folders": 13,
-        "order of the escrow pool's subjects": 9,
-        "order of the payment pool's subjects": 6,
+        "workers": 8,
+        "workers.escrow": 9,
+        "workers.payment": 6,
     }, "lower a number when an exception goes; do not add one"
 
 
 def test_importers_of_the_connector_do_not_increase():
     [contract] = [contract for contract in LINTER["contracts"] if contract["type"] == "protected"]
-    assert len(contract["allowed_importers"]) == 29, "lower the number when an importer goes"
+    assert len(contract["allowed_importers"]) == 23, "lower the number when an importer goes"
 
 
 @pytest.mark.parametrize("pool", POOLS)

@@ -18,9 +18,9 @@ from banks.iso20022.added.preview import Upload
 from banks.iso20022.added.previewing import Previewer
 from banks.iso20022.profile import read_profile
 from banks.iso20022.server import watch_journal
+from holdfast.office.bank.files.adding_commands import AddBankFiles
 from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import PROFILE, Bank
-from workers.banking.files.adding_commands import AddBankFiles
 
 _POLL_SECONDS = 0.02
 

@@ -4,10 +4,10 @@ import hashlib
 import json
 
 from accounting.audit.run import run_audit
+from holdfast.office.cards.commands import AddProvider, BookDeposit
 from schemas.provider_settled import MAX_LINES_PER_PART
 from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.shops import HandlerShop
-from workers.payment.settlements.commands import AddProvider, BookDeposit
 from workers.payment.settlements.handlers import resume_settlements
 from workers.query.shops.deposits import find_missing_deposits
 

@@ -27,7 +27,7 @@ import typer.main
 
 import banks.simulated.server  # noqa: F401 - as the next, for processes that are born later
 import holdfast.cli.app
-import workers.query.monitoring.gauges  # noqa: F401
+import holdfast.monitoring.gauges
 from infra import failpoints
 from tests.crash import sabotages
 from tests.workflow_support import shortcuts

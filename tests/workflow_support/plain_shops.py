@@ -1,6 +1,6 @@
 """Register a shop without a key or a standing rule, so that a test adds only what it is about."""
 
-from workers.onboarding.commands import CreateShop
+from holdfast.office.shops.onboarding.commands import CreateShop
 
 # For `holdfast shop create`. An option that follows overrides these.
 PLAIN = (

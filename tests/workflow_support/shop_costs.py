@@ -1,7 +1,7 @@
 """Let a shop advance refunds and credit sellers."""
 
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.workflow_support.commands import execute
-from workers.shops.terms.commands import UpdateShop
 
 
 def allow_costs(harness, shop, *, currency="CNY", **limits):

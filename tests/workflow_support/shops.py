@@ -3,12 +3,12 @@
 from functools import cached_property
 
 from accounting.safeguarding.store import read_requirement
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
 from tests.workflow_support.events import bank_credited, bank_debited, fresh, order_data, order_paid
 from workers.query.records.status import find_order_statuses
-from workers.shops.terms.commands import UpdateShop
 
 
 def start_periods_at_delivery(harness, shop_id, **terms):

@@ -10,11 +10,11 @@ import banks.iso20022
 from accounting.actions.disclosure import ReplyKey
 from banks.iso20022.profile import read_profile
 from banks.iso20022.server import watch_journal
-from holdfast.taking import SentRequest
+from holdfast.office.bank.files.commands import ResolveBankFile
+from holdfast.office.bank.files.take_commands import TakePayments
+from holdfast.office.bank.taking import SentRequest
 from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import PROFILE, Connector
-from workers.banking.files.commands import ResolveBankFile
-from workers.banking.files.take_commands import TakePayments
 
 PROFILE_BY_HAND = PROFILE.replace("every_seconds = 1\n", "").replace("[bank]\n", "[bank]\nby_hand = true\n")
 TAKE_PLACES = [

@@ -17,12 +17,19 @@ from tests.workflow_support.suites import TESTS
 
 _TESTS_OF_HANDLERS = (
     "integration/accounting/test_release_rule_parity.py",
+    "integration/holdfast/office/bank",
+    "integration/holdfast/office/orders",
+    "integration/holdfast/office/payouts",
+    "integration/holdfast/office/sellers",
+    "integration/holdfast/office/shops/test_moving_in.py",
+    "integration/holdfast/office/shops/test_moving_in_through_the_connector.py",
+    "integration/holdfast/office/suspense",
     "integration/model",
+    "integration/workers/banking",
     "integration/workers/escrow",
     "integration/workers/ordering",
     "integration/workers/payment",
     "integration/workers/payout",
-    "integration/workers/banking/files",
 )
 # The first prefix that matches a module decides.
 _PROCESS_OF = {

@@ -1,1 +1,1 @@
-"""Operator commands for banks: their accounts, and the payment files and statements that operators handle."""
+"""What the bank has still to report: the debits of sent payments, and missing statements."""

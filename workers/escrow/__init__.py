@@ -19,7 +19,6 @@ Subjects, lowest first. Each imports only those listed before it; `pyproject.tom
     holds          creates and releases holds
     clawbacks      takes money back from sellers, after a chargeback or on an operator's command
     credits        credits to sellers
-    carry_over     sellers' opening balances, when a marketplace moves in
     postponements  later deadlines for deliveries
     disputes       disputes, refund requests, deliveries, cancellations and expiry
     card_orders    who bears a card order's losses

@@ -19,9 +19,9 @@ The payout pool: enrols sellers, decides their withdrawals, and sends every outg
 
 Emits: `withdrawal.accepted`, `withdrawal.pending`, `withdrawal.rejected`, `payout.*`, `refund.settled`,
 `refund.failed`, `seller.accepted`, `seller.rejected`, `seller.link_created`, `seller.reset_pending` and
-`seller.schedule_ended`. Its operator commands emit more, such as `seller.frozen` and `seller.erased`.
+`seller.schedule_ended`. Operators' commands emit more, such as `seller.frozen` and `seller.erased`.
 
-Subjects, lowest first. Apart from its operator commands, each imports only those listed before it.
+Subjects, lowest first. Each imports only those listed before it.
 
     ids                   deterministic ids of withdrawals' payouts and events
     instructions          requests to the bank and its answers, as plain values
@@ -34,10 +34,9 @@ Subjects, lowest first. Apart from its operator commands, each imports only thos
     schedules             sets and ends payout schedules
     transfers             a transfer's life cycle at the bank; shops' payouts
     refunds               buyers' refunds, and returns of credits
-    withdrawals           decides withdrawals; their limits, reviews and batches; runs the schedules
+    withdrawals           decides withdrawals; their limits and reviews; runs the schedules
     bank_reports          statement entries and returns that report on transfers of any kind
     sellers               receives sellers' other requests, and passes each to its subject
-    erasure               erases a seller's password and bank accounts
     actor_tools           builds the bank client, the password hasher and the thread pools
     worker                declares the actors
 

@@ -33,8 +33,8 @@ from accounting.day_close.store import (
 from accounting.reconciliation.store import OperatingAccount
 from infra.postgres.engine import lift_time_outs
 from infra.settings import PausePayoutsOn
-from workers.banking.files.awaited_debits import leave_out_waiting
-from workers.banking.files.statement_gaps import sum_awaited_payments
+from workers.banking.awaited_debits import leave_out_waiting
+from workers.banking.statement_gaps import sum_awaited_payments
 from workers.payout.pauses.store import pause_all
 
 log = structlog.get_logger(__name__)

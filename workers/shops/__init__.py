@@ -1,0 +1,1 @@
+"""Shops' state and terms, which the pools read and operators change."""

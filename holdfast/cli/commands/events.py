@@ -3,7 +3,7 @@
 import typer
 
 from holdfast.cli.running import add_command
-from workers.events.commands import ReplayEvents
+from holdfast.office.shops.event_commands import ReplayEvents
 
 app = typer.Typer(help="Republish the events sent to a shop.", no_args_is_help=True)
 add_command(app, "replay", ReplayEvents)

@@ -2,8 +2,8 @@
 
 import typer
 
-from accounting.retention_runs.commands import RunRetention
 from holdfast.cli.running import add_command
+from holdfast.office.books.retention_commands import RunRetention
 
 app = typer.Typer(help="Archive and delete old events and messages.", no_args_is_help=True)
 add_command(app, "run", RunRetention)

@@ -3,7 +3,7 @@
 import typer
 
 from holdfast.cli.subcommands import lazy_command, lazy_function, lazy_group
-from workers.onboarding.connection import CONNECTION_OPTIONS
+from holdfast.office.shops.onboarding.connection import CONNECTION_OPTIONS
 
 _OPTION_GROUPS = {
     "Protection period": (
@@ -29,39 +29,43 @@ collection_app = typer.Typer(
     no_args_is_help=True,
 )
 app.add_typer(key_app, name="key")
-lazy_group(app, "api-key", "holdfast.cli.commands.api_keys:app")
-lazy_group(app, "destination", "holdfast.cli.commands.shop_payouts:destination_app")
-lazy_group(app, "payout", "holdfast.cli.commands.shop_payouts:payout_app")
+lazy_group(app, "api-key", "holdfast.office.shops.keys.cli:app")
+lazy_group(app, "destination", "holdfast.office.payouts.platform_payout_cli:destination_app")
+lazy_group(app, "payout", "holdfast.office.payouts.platform_payout_cli:payout_app")
 app.add_typer(collection_app, name="collection")
-lazy_group(app, "webhook", "holdfast.cli.commands.webhooks:app")
+lazy_group(app, "webhook", "holdfast.office.shops.webhook_cli:app")
 app.add_typer(page_app, name="page")
 lazy_command(
     app,
     "create",
-    "workers.onboarding.commands:CreateShop",
-    runner="holdfast.cli.commands.onboarding:onboard",
+    "holdfast.office.shops.onboarding.commands:CreateShop",
+    runner="holdfast.office.shops.onboarding.cli:onboard",
     groups=_OPTION_GROUPS,
 )
 lazy_command(
-    app, "update", "workers.shops.terms.commands:UpdateShop", groups=_OPTION_GROUPS, show_defaults=False
+    app,
+    "update",
+    "holdfast.office.shops.terms.commands:UpdateShop",
+    groups=_OPTION_GROUPS,
+    show_defaults=False,
 )
-lazy_function(app, "list", "holdfast.cli.commands.lists:list_shops")
-lazy_command(app, "suspend", "workers.shops.commands:SuspendShop")
-lazy_command(app, "resume", "workers.shops.commands:ResumeShop")
-lazy_command(app, "close", "workers.shops.commands:CloseShop")
-lazy_command(app, "limits", "workers.payout.withdrawals.limit_commands:ChangeShopLimits")
-lazy_command(app, "deposit", "workers.payment.settlements.commands:BookDeposit")
-lazy_command(app, "carry-over", "workers.escrow.carry_over.commands:CarryOverBalances")
-lazy_command(key_app, "add", "workers.shops.keys.commands:AddShopKey")
-lazy_command(key_app, "expire", "workers.shops.keys.commands:ExpireShopKey")
-lazy_command(key_app, "revoke", "workers.shops.keys.commands:RevokeShopKey")
-lazy_command(page_app, "enable", "workers.shops.pages.commands:EnablePage")
-lazy_command(page_app, "disable", "workers.shops.pages.commands:DisablePage")
-lazy_command(collection_app, "add", "workers.shops.collection.commands:AddCollection")
-lazy_command(collection_app, "end", "workers.shops.collection.commands:EndCollection")
-lazy_function(app, "check-carry-over", "holdfast.cli.commands.shop_carry_over:check_carry_over")
-lazy_function(app, "broker-user", "holdfast.cli.commands.shop_details:print_broker_user")
-lazy_function(key_app, "list", "holdfast.cli.commands.shop_details:list_keys")
-lazy_function(collection_app, "list", "holdfast.cli.commands.shop_details:list_collection")
-lazy_function(app, "remaining", "holdfast.cli.commands.shop_details:show_remaining")
-lazy_function(app, "exposure", "holdfast.cli.commands.shop_details:show_exposure")
+lazy_function(app, "list", "holdfast.office.shops.cli:list_shops")
+lazy_command(app, "suspend", "holdfast.office.shops.commands:SuspendShop")
+lazy_command(app, "resume", "holdfast.office.shops.commands:ResumeShop")
+lazy_command(app, "close", "holdfast.office.shops.commands:CloseShop")
+lazy_command(app, "limits", "holdfast.office.payouts.limit_commands:ChangeShopLimits")
+lazy_command(app, "deposit", "holdfast.office.cards.commands:BookDeposit")
+lazy_command(app, "carry-over", "holdfast.office.shops.carry_over.commands:CarryOverBalances")
+lazy_command(key_app, "add", "holdfast.office.shops.keys.commands:AddShopKey")
+lazy_command(key_app, "expire", "holdfast.office.shops.keys.commands:ExpireShopKey")
+lazy_command(key_app, "revoke", "holdfast.office.shops.keys.commands:RevokeShopKey")
+lazy_command(page_app, "enable", "holdfast.office.shops.seller_page_commands:EnablePage")
+lazy_command(page_app, "disable", "holdfast.office.shops.seller_page_commands:DisablePage")
+lazy_command(collection_app, "add", "holdfast.office.shops.collection.commands:AddCollection")
+lazy_command(collection_app, "end", "holdfast.office.shops.collection.commands:EndCollection")
+lazy_function(app, "check-carry-over", "holdfast.office.shops.carry_over.cli:check_carry_over")
+lazy_function(app, "broker-user", "holdfast.office.shops.cli:print_broker_user")
+lazy_function(key_app, "list", "holdfast.office.shops.cli:list_keys")
+lazy_function(collection_app, "list", "holdfast.office.shops.cli:list_collection")
+lazy_function(app, "remaining", "holdfast.office.shops.cli:show_remaining")
+lazy_function(app, "exposure", "holdfast.office.shops.cli:show_exposure")

@@ -5,8 +5,8 @@ import typer
 from holdfast.cli.subcommands import lazy_command, lazy_function
 
 app = typer.Typer(help="List, review and resolve sellers' withdrawals.", no_args_is_help=True)
-lazy_command(app, "resolve", "workers.payout.withdrawals.commands:ResolveWithdrawal")
-lazy_function(app, "list", "holdfast.cli.commands.lists:list_withdrawals")
-lazy_command(app, "approve", "workers.payout.withdrawals.commands:ApproveWithdrawal")
-lazy_command(app, "approve-batch", "workers.payout.withdrawals.batches.commands:ApproveWithdrawalBatch")
-lazy_command(app, "reject", "workers.payout.withdrawals.commands:RejectWithdrawal")
+lazy_command(app, "resolve", "holdfast.office.payouts.commands:ResolveWithdrawal")
+lazy_function(app, "list", "holdfast.office.payouts.withdrawal_cli:list_withdrawals")
+lazy_command(app, "approve", "holdfast.office.payouts.commands:ApproveWithdrawal")
+lazy_command(app, "approve-batch", "holdfast.office.payouts.batches.commands:ApproveWithdrawalBatch")
+lazy_command(app, "reject", "holdfast.office.payouts.commands:RejectWithdrawal")

@@ -10,22 +10,22 @@ from accounting.journal.platform_balance import find_platform_balance
 from holdfast.approvals.describe import format_rates
 from holdfast.console.changes import Pairs, as_pairs
 from holdfast.console.formats import link_to, money, url
+from holdfast.console.forms import figure_store as form_figures
 from holdfast.console.forms.fields import Values
+from holdfast.office.bank.files.bank_list_commands import find_list_period
+from holdfast.office.payouts.terms_changes import label_terms
+from holdfast.office.refunds.decision_store import find_order_refunds
+from holdfast.office.sellers.figures import read_seller_figures
+from holdfast.office.shops.balances import read_shop_balances
+from holdfast.office.suspense.lists import SuspenseFilter, sum_suspense
 from ledger.accounts import NO_SELLER
 from ledger.ids import OrderId, SellerId, ShopId
-from workers.banking.files.bank_list_commands import find_list_period
-from workers.escrow.disputes.operator_store import find_order_refunds
 from workers.payout.identity.destinations.store import list_destinations
 from workers.payout.transfers.decisions import TransferSource
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
-from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms
-from workers.query.operators import form_figures
 from workers.query.receipts.settlements import find_open_lines, find_settlements
-from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
 from workers.query.records.status import find_withdrawal_statuses
-from workers.query.sellers.seller_figures import read_seller_figures
-from workers.query.shops.balances import read_shop_balances
 
 # Each entry takes a query.
 _MAX_ENTRIES: Final = 20

@@ -21,12 +21,12 @@ from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
 from holdfast.console.forms.fields import Field, FieldKind, Values, build_command, read_typed
 from holdfast.console.forms.subjects import page_about, read_subject
-from holdfast.console.pages.approvals import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import Call, PageError, Visit, page, redirect
+from holdfast.office.staff.proposal_lists import BATCH
+from holdfast.office.staff.proposal_pages import await_outcome, has_changed
 from holdfast.rendering import render
 from infra.postgres.states import ProposalState
-from workers.query.operators.proposal_lists import BATCH
 
 _MAX_UNCONFIRMED: Final = 20
 _ALONE: Final = "It takes effect now, unless it needs an approver."

@@ -16,6 +16,7 @@ from pydantic import SecretStr
 from accounting.actions.fields import InputFile, RawFile
 from accounting.journal.postings import roll_up_postings
 from holdfast.approvals.catalogue import all_commands
+from holdfast.office.payouts.commands import LostPayout, adopt_payout
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
@@ -32,7 +33,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from workers.payout.ids import payout_id_of
-from workers.payout.withdrawals.commands import LostPayout, adopt_payout
 
 START = datetime(2025, 11, 3, 9, tzinfo=UTC)
 NOVEMBER = datetime(2025, 11, 10, 9, tzinfo=UTC)

@@ -9,6 +9,7 @@ import pytest
 from sqlalchemy import Engine
 
 from holdfast.cli import app
+from holdfast.office.repair import paid_accounts
 from infra.rabbitmq import declaring
 from tests.integration.command_support.command_runs import Holdfast, Ran
 from tests.integration.command_support.lost_transfers import ListingBank
@@ -16,7 +17,7 @@ from tests.integration.command_support.proven import ROLES, Staff, Team, approva
 from tests.integration.command_support.terminal import Logins, Terminal
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
-from workers.recovery import paid_accounts, restore_reconciliation
+from workers.recovery import restore_reconciliation
 
 
 @pytest.fixture

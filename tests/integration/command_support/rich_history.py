@@ -11,6 +11,23 @@ from accounting.actions.fields import RawFile
 from accounting.actions.store import Action, record_actions
 from accounting.journal.chain import chain_postings, chain_records, chain_safeguards
 from accounting.journal.postings import roll_up_postings
+from holdfast.office.payouts.commands import (
+    LostPayout,
+    adopt_payout,
+    execute_approval,
+    execute_rejection,
+)
+from holdfast.office.payouts.platform_payout_commands import execute_shop_payout, propose_shop_payout
+from holdfast.office.payouts.refusals import refuse_account
+from holdfast.office.payouts.seller_payout_commands import (
+    Payee,
+    approve_seller_payout,
+    propose_seller_payout,
+)
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.sellers.commands import freeze_seller, unfreeze_seller
+from holdfast.office.shops.carry_over.commands import CarryOverBalances
+from holdfast.office.suspense.commands import RepayDebt, SplitCredit
 from infra.crypto.destinations import destination_context
 from infra.messaging.outbox import CommandRow
 from infra.settings import PausePayoutsOn
@@ -45,30 +62,13 @@ from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.races import wait_for_autovacuum
 from tests.workflow_support.schedules import a_run, allow_schedules
 from tests.workflow_support.shop_costs import allow_costs
-from workers.escrow.carry_over.commands import CarryOverBalances
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payment.statement_entries.commands import RepayDebt, SplitCredit
 from workers.payment.statement_entries.store import close_statements
 from workers.payout.ids import payout_id_of
-from workers.payout.refunds.commands import send_credit_back
-from workers.payout.sellers.commands import freeze_seller, unfreeze_seller
-from workers.payout.transfers.commands import BorneBy, book_difference
+from workers.payout.refunds.sending_back import send_credit_back
 from workers.payout.transfers.decisions import TransferSource
-from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
+from workers.payout.transfers.differences import BorneBy, book_difference
 from workers.payout.transfers.store import ShopPayout
-from workers.payout.withdrawals.commands import (
-    LostPayout,
-    adopt_payout,
-    execute_approval,
-    execute_rejection,
-)
 from workers.payout.withdrawals.decisions import Proposal, ReviewVerdict
-from workers.payout.withdrawals.refusals import refuse_account
-from workers.payout.withdrawals.seller_payout_commands import (
-    Payee,
-    approve_seller_payout,
-    propose_seller_payout,
-)
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 from workers.relay.days import Days
 from workers.webhooks.store import Endpoint, write_endpoint

@@ -8,13 +8,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from banks.iso20022.profile import read_profile
+from holdfast.office.refunds.commands import SettleRefund
 from tests.integration.docs.recipe_support import METHODS, Shop, minor, table
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.cards import audit_findings, line, provider_settled
 from tests.workflow_support.events import fresh, order_paid
 from tests.workflow_support.iso_connector import PROFILE, Connector, publish
 from tests.workflow_support.system import CHECKOUT
-from workers.payout.refunds.commands import SettleRefund
 
 
 @pytest.fixture

@@ -4,11 +4,11 @@ from collections import Counter
 
 import pytest
 
+from holdfast.office.cards.loss_commands import DismissLoss
 from tests.integration.docs.recipe_support import minor, table
 from tests.integration.workers.payment.settlements.card_support import emitted, of, paid, request, send
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import dispute_opened, dispute_resolved
-from workers.escrow.card_orders.commands import DismissLoss
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 

@@ -7,6 +7,7 @@ import hypothesis.strategies as st
 from sqlalchemy import text
 
 from accounting.actions.store import Action, record_actions
+from holdfast.office.suspense.commands import RepayDebt, SplitCredit
 from tests.integration.model.clock_steps import TimePasses
 from tests.integration.model.model_comparison import (
     AMOUNTS,
@@ -31,7 +32,6 @@ from tests.workflow_support.events import (
     order_delivered,
     order_paid,
 )
-from workers.payment.statement_entries.commands import RepayDebt, SplitCredit
 
 MOST_ORDERS = 3
 # What a shop's answer to the same key with other content looks like; a bank gets no answer.

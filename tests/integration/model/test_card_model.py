@@ -9,6 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
+from holdfast.office.refunds.commands import SettleRefund
 from tests.integration.model.model_comparison import (
     AMOUNTS,
     EXAMPLES,
@@ -26,7 +27,6 @@ from tests.workflow_support.cards import CardShop, audit_findings, line, parts_o
 from tests.workflow_support.events import fresh, order_paid, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.shop_books import assert_books_agree
-from workers.payout.refunds.commands import SettleRefund
 
 FEES = st.integers(0, 20)
 

@@ -2,11 +2,11 @@
 
 import hypothesis.strategies as st
 
+from holdfast.office.sellers.commands import freeze_seller, unfreeze_seller
 from schemas.outgoing import FreezeReason
 from tests.integration.model.model_comparison import AMOUNTS, PICK, ModelComparison, step
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh
 from workers.payout.instructions import BankStatus
-from workers.payout.sellers.commands import freeze_seller, unfreeze_seller
 
 LOCKED_AFTER = 5
 

@@ -9,10 +9,10 @@ import os
 import pytest
 
 from examples.webshop.stripe_refunds import make_refunds
+from holdfast.office.refunds.card_commands import CancelRefund
 from tests.integration.webshop.running_shop import Order, running_shop
 from tests.integration.webshop.webhooks import Stripe
 from tests.workflow_support.mock_stripe import running_stripe
-from workers.escrow.card_orders.commands import CancelRefund
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from workers.payment.settlements.commands import AddProvider
+from holdfast.office.cards.commands import AddProvider
 
 CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"

@@ -6,10 +6,10 @@ from pathlib import Path
 import typer.main
 
 from holdfast.cli import app as cli
+from holdfast.office.history.timeline import WAITS
 from ledger.states import HoldState, LineState, RefundState, TransferState
 from ledger.waiting import Why
 from workers.payout.gate.decisions import GateReason
-from workers.query.trace.timeline import WAITS
 
 NAMES = {
     "order": set(Why),

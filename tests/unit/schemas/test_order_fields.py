@@ -15,7 +15,7 @@ from workers.payment.orders.store import ORDER_COLUMNS, NewPayment
 from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTENT
 from workers.query.records.order_details import OrderDetails
 
-_PAGE = "holdfast/console/templates/history.html"
+_PAGE = "holdfast/office/history/templates/history.html"
 # Readers show the id as the order's key, and the splits as its holds.
 _NO_CONTENT = {"order_id", "splits"}
 # The API shows the period as each hold's `release_at`; the console's timeline begins at the order's arrival.

@@ -13,7 +13,7 @@ from workers.messages import ReturnDueCredits
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import defer_commands
 from workers.payout.refunds import return_rule_store as store
-from workers.payout.refunds.commands import send_credit_back
+from workers.payout.refunds.sending_back import send_credit_back
 from workers.runtime.actors import batch_actor
 
 log = structlog.get_logger(__name__)

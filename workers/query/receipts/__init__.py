@@ -1,1 +1,1 @@
-"""Incoming money that is not booked yet: suspense, its likely orders, and providers' settlements."""
+"""Incoming money that is not booked yet: providers' settlements."""

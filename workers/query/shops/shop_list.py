@@ -9,7 +9,7 @@ from sqlalchemy import Connection, text
 
 from ledger.ids import ShopId
 from workers.shops.store import SHOP_STATE
-from workers.shops.terms.store import Terms
+from workers.shops.terms_store import Terms
 
 _IN_USE: Final = "shop_id = shops.shop_id AND ended_at IS NULL"
 _SHOPS: Final = text(f"""

@@ -7,12 +7,12 @@ import pytest
 from accounting.actions.command import Rule
 from accounting.actions.context import CommandSession, ExecutedProposal
 from accounting.errors import ApprovalRequired, CommandFailed
-from accounting.operators.commands import SetApprovalLimit
+from holdfast.office.repair.quarantine.commands import DiscardMessages, ReplayMessages
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.staff.commands import SetApprovalLimit
 from infra.settings import Settings
 from tests.integration.command_support.recorded_messages import a_message, record
 from tests.workflow_support.commands import execute
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.quarantine.commands import DiscardMessages, ReplayMessages
 
 
 def session_of(engine, command, request=None, **settings):

@@ -9,6 +9,7 @@ import pytest
 
 from accounting.audit import verification
 from accounting.errors import CommandFailed
+from holdfast.office.action_log import read_audits
 from infra.keys.own import ensure_own_keys
 from tests.integration.accounting.audit.signing_relay import a_relay
 from tests.workflow_support.cached_plans import begin_without_triggers
@@ -16,7 +17,6 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import register_signers
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import wait_for_autovacuum
-from workers.query.operators.activity import read_audits
 from workers.relay.anchor import extend_chain, sign_and_export_head
 
 FLIP_A_SIGNATURE_BIT = "UPDATE chain_heads SET signature = set_bit(signature, 0, 1 - get_bit(signature, 0))"

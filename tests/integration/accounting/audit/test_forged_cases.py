@@ -6,13 +6,13 @@ import pytest
 from sqlalchemy import text
 
 from accounting.audit.inbox_signatures import prove_inbox
+from holdfast.office.shops.commands import SuspendShop
 from ledger.ids import key_id
 from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.accounting.retention.retention_support import catch_up
 from tests.workflow_support.cards import CardShop, audit_findings, line, notice_reported
 from tests.workflow_support.events import dispute_opened, dispute_resolved, order_paid, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
-from workers.shops.commands import SuspendShop
 
 A = {"a": 6_000}
 B = {"b": 4_000}

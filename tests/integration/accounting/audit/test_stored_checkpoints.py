@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 
 from sqlalchemy import text
 
+from holdfast.office.action_log import read_audits
 from infra.postgres.migrate import migrate
 from tests.workflow_support.harness import database_engine
-from workers.query.operators.activity import read_audits
 
 MONDAY = datetime(2027, 1, 4, tzinfo=UTC)
 TUESDAY = datetime(2027, 1, 5, tzinfo=UTC)

@@ -15,6 +15,7 @@ from sqlalchemy.exc import DBAPIError
 from accounting.day_close.checks import DayOutcome
 from accounting.day_close.store import DayRecord, DayRecordKind
 from accounting.reconciliation import store as reconciliation
+from holdfast.monitoring.gauges import GAUGES
 from infra.postgres.engine import read_now
 from infra.postgres.namespace import use_schema
 from infra.postgres.roles import role_name
@@ -42,7 +43,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from workers.payment.statement_entries.store import close_statements
-from workers.query.monitoring.gauges import GAUGES
 from workers.relay.days import Days, must_pause
 
 WHY = ("--why", "paid in")

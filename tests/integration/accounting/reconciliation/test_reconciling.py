@@ -15,6 +15,8 @@ from banks.calendars import StatementCalendar
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.statements.feed import JournalFeed
+from holdfast.office.books.day_close import reconcile_accounts
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.sandbox.bank_accounts import find_commands
 from holdfast.sandbox.demo.mock_bank import MockBank
 from ledger.references import comparable
@@ -38,8 +40,6 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.iso_connector import PROFILE, BankOfFiles, Connector
 from tests.workflow_support.iso_files import OURS
 from workers.payout.bank import Bank
-from workers.query.finance.day_close import reconcile_accounts
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
 __all__ = ["broker_url"]
 

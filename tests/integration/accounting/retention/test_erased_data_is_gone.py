@@ -12,6 +12,9 @@ import structlog
 from accounting.retention.personal_data import overwrite_payees
 from banks.iso20022.profile import read_profile
 from banks.iso20022.statements.feed import JournalFeed
+from holdfast.office.sellers.commands import FreezeSeller
+from holdfast.office.sellers.erasure.commands import EraseSeller
+from holdfast.office.sellers.export import SECTIONS
 from holdfast.sandbox.postgres import _server_environment
 from holdfast.sandbox.programs import find_database
 from infra.crypto.destinations import mask_iban
@@ -27,9 +30,6 @@ from tests.workflow_support.events import an_event, order_data, order_paid
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.iso_connector import PROFILE, Bank
 from tests.workflow_support.stepped_clock import stepped_clock
-from workers.payout.erasure.commands import EraseSeller
-from workers.payout.sellers.commands import FreezeSeller
-from workers.query.sellers.seller_export import SECTIONS
 from workers.recovery import restore_reconciliation
 from workers.recovery.high_water_store import ListedAction
 

@@ -11,6 +11,8 @@ from types import SimpleNamespace
 import pytest
 from sqlalchemy import text
 
+from holdfast.office.cards.commands import AddProvider
+from holdfast.office.sellers.clawback_commands import AddClawback
 from infra.postgres.roles import GRANTS
 from schemas.inbound import INBOUND
 from tests.integration.accounting.retention.retention_support import catch_up, failing, sign_chain
@@ -46,8 +48,6 @@ from tests.workflow_support.shop_costs import allow_costs
 from tests.workflow_support.shops import HandlerShop
 from tests.workflow_support.stepped_clock import stepped_clock
 from tests.workflow_support.system import CHECKOUT
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payment.settlements.commands import AddProvider
 from workers.query.service.handlers import QueryTools, answer_questions
 from workers.query.service.snapshots import Snapshots
 

@@ -5,10 +5,10 @@ from datetime import timedelta
 import pytest
 
 from accounting.safeguarding.shortfall_store import find_shortfalls
+from holdfast.office.overview.figures import IncomingParts, read_totals
 from tests.integration.command_support.client_accounts import a_day_passes, broker_url, safeguarded
 from tests.workflow_support.days import today
 from tests.workflow_support.events import fresh
-from workers.query.monitoring.overview import IncomingParts, read_totals
 
 __all__ = ["broker_url"]
 

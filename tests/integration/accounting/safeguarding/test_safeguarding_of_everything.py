@@ -9,9 +9,9 @@ from sqlalchemy import Engine, text
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.journal.postings import roll_up_postings
 from accounting.safeguarding.store import read_requirement, require_snapshot
+from holdfast.office.books.journal import report_journal
 from tests.integration.accounting.safeguarding.requirement_in_full import assert_equal_on_each_day
 from tests.integration.command_support.rich_history import history
-from workers.query.finance.books import report_journal
 
 __all__ = ["history"]
 

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from holdfast.office.cards.commands import AddProvider
 from infra.settings import DAY_SECONDS
 from tests.integration.banks.iso20022.connector_process import Running, environment
 from tests.integration.command_support.client_accounts import BY_TWO, record_closed_days, safeguarded
@@ -16,7 +17,6 @@ from tests.workflow_support.days import today
 from tests.workflow_support.events import fresh
 from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.shops import HandlerShop
-from workers.payment.settlements.commands import AddProvider
 
 pytestmark = pytest.mark.release
 

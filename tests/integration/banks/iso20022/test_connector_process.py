@@ -10,6 +10,7 @@ import httpx
 from accounting.actions.fields import RawFile
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.keys import make_signing_key
+from holdfast.office.bank.files.adding_commands import AddBankFiles
 from infra.files import write_whole
 from schemas.bank_credited import BankCredited
 from schemas.bank_debited import BankDebited
@@ -22,7 +23,6 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.takes import PROFILE_BY_HAND
-from workers.banking.files.adding_commands import AddBankFiles
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, TransferInstruction
 

@@ -17,12 +17,12 @@ from banks.iso20022.payments.writing import FilesMissing
 from banks.iso20022.transport import kept_copy
 from banks.iso20022.transport.upload_stages import UploadStage
 from banks.wire import RequestRefused
+from holdfast.office.bank.files.bank_list_commands import ConfirmBankList
+from holdfast.office.bank.files.commands import DiscardBankFile
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
 from tests.workflow_support.days import stay_within_one_day
 from tests.workflow_support.iso_connector import die, written
-from workers.banking.files.bank_list_commands import ConfirmBankList
-from workers.banking.files.commands import DiscardBankFile
 
 A = "a" * 32
 B = "b" * 32

@@ -6,9 +6,9 @@ import pytest
 from prometheus_client import REGISTRY
 
 from banks.iso20022.watch import report_problems
+from holdfast.office.history.bank_trail import find_files
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import shown, written
-from workers.query.trace.bank_trail import find_files
 
 
 def gauge(connector, name):

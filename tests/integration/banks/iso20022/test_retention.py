@@ -8,6 +8,8 @@ import pytest
 from accounting.retention.personal_data import blank_bank_texts
 from banks.iso20022.payments import retention_store
 from banks.iso20022.statements.feed import JournalFeed
+from holdfast.office.staff.proposal_records import read_records
+from holdfast.office.suspense.commands import SplitCredit
 from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
@@ -22,8 +24,6 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.statement_files import entry, statement, tx
-from workers.payment.statement_entries.commands import SplitCredit
-from workers.query.operators.proposal_records import read_records
 
 A = "ACME-100001"
 

@@ -4,12 +4,12 @@ from datetime import UTC, datetime, timedelta
 
 from sqlalchemy import text
 
+from holdfast.office.bank.accounts.commands import AddBankAccount
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, statement_data
-from workers.banking.accounts.commands import AddBankAccount
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
 
 def test_silent_statement_feed_or_unconfirmed_payment_creates_a_to_do(bank, harness):

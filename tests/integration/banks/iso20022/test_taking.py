@@ -20,6 +20,7 @@ from banks.iso20022.payments.take_store import find_taken_file, find_waiting_pay
 from banks.iso20022.server import watch_journal
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
 from banks.startup_errors import CannotStart
+from holdfast.office.bank.files.take_commands import ShowPayees, TakePayments
 from infra import failpoints
 from infra.postgres.roles import GRANTS, grant_roles, role_name
 from infra.settings import Settings
@@ -41,7 +42,6 @@ from tests.workflow_support.takes import (
     take,
     unknown_files,
 )
-from workers.banking.files.take_commands import ShowPayees, TakePayments
 
 __all__ = ["environment", "running"]
 

@@ -15,10 +15,10 @@ from banks.iso20022.payments import file_store, store
 from banks.iso20022.transport import sftp
 from banks.iso20022.transport.upload_stages import Resolution
 from holdfast.doctor.bank import check_bank_files
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import die
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
 PLACES = sorted(
     place

@@ -18,6 +18,11 @@ from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements.repeats import READ_ANYWAY
 from holdfast.command_names import current_name
+from holdfast.office.payouts.platform_payout_commands import execute_shop_payout, propose_shop_payout
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.sellers.commands import FreezeSeller
+from holdfast.office.shops.terms.commands import UpdateShop
+from holdfast.office.suspense.commands import ReturnCredit
 from infra.crypto.destinations import destination_context
 from infra.crypto.encryption import Vault
 from ledger.ids import key_id
@@ -51,14 +56,9 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from tests.workflow_support.iso_connector import PROFILE
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payment.statement_entries.commands import ReturnCredit
 from workers.payout.instructions import BankStatus
-from workers.payout.sellers.commands import FreezeSeller
 from workers.payout.transfers.decisions import TransferSource
-from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
 from workers.payout.transfers.store import ShopPayout
-from workers.shops.terms.commands import UpdateShop
 
 CASES = {}
 # What a case keeps running until its test ends.

@@ -11,6 +11,7 @@ from sqlalchemy.exc import ProgrammingError
 
 from accounting.actions.fields import RawFile
 from banks.iso20022.added.members import MAX_BYTES
+from holdfast.office.bank.files.adding_commands import AddBankFiles
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
 from tests.integration.holdfast.console.office import Browser, text_of, value_of
 from tests.workflow_support import iso_files as iso
@@ -19,7 +20,6 @@ from tests.workflow_support.iso_connector import written
 from tests.workflow_support.schemas import group_roles
 from tests.workflow_support.statement_files import OTHER_BUYER
 from tests.workflow_support.true_bank import DAYS, Ids, TrueBank
-from workers.banking.files.adding_commands import AddBankFiles
 
 TEXT = "ACME-100001 <script>alert(1)</script> from Erika Mustermann"
 CREDIT = iso.Entry("200.00", text=[TEXT], servicer_reference="B-1")

@@ -2,15 +2,15 @@
 
 import pytest
 
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.shops.terms.commands import UpdateShop
+from holdfast.office.suspense.commands import AssignCredit, UndoMatch
 from tests.integration.holdfast.approvals.cases import World
 from tests.workflow_support.banks import NO_ANSWER
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import refund_requested
 from tests.workflow_support.shops import HandlerShop
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payment.statement_entries.commands import AssignCredit, UndoMatch
-from workers.shops.terms.commands import UpdateShop
 
 WHY = ("--why", "ticket 1")
 

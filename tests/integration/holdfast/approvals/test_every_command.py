@@ -6,13 +6,14 @@ import pytest
 
 from accounting.actions.fields import ValidationContext
 from accounting.audit.invariants import operators as audit
-from accounting.operators.commands import RemoveOperator
 from holdfast.approvals.catalogue import all_commands
+from holdfast.office.repair import paid_accounts
+from holdfast.office.staff.commands import RemoveOperator
 from tests.integration.command_support.lost_transfers import ListingBank
 from tests.integration.holdfast.approvals.cases import CASES, RUNNING, World
 from tests.integration.holdfast.console.office import text_of
 from tests.workflow_support.dual_control import RETIRED, two_operator_commands
-from workers.recovery import paid_accounts, restore_reconciliation
+from workers.recovery import restore_reconciliation
 
 WHY = ("--why", "ticket 1")
 # The action by which each command's effect is logged.
@@ -170,7 +171,7 @@ def assert_reviewable(staff, name, number):
     assert f" and {all_commands()[name].button}</button>" in page
     review = staff.operator(staff.ben).review(number)
     assert review.facts or review.records or name in SELF_EXPLANATORY, (
-        "see workers/query/operators/proposal_records.py"
+        "see holdfast/office/staff/proposal_records.py"
     )
 
 

@@ -11,12 +11,12 @@ from holdfast.approvals import store
 from holdfast.approvals.request_files import encrypt_files
 from holdfast.cli.running import connected
 from holdfast.deploy.urls import login_of
+from holdfast.office.shops.onboarding.commands import CreateShop
 from infra.crypto.encryption import Vault
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.holdfast.approvals.cases import a_code
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import ENCRYPTION_KEY
-from workers.onboarding.commands import CreateShop
 from workers.webhooks.store import find_secrets
 
 WEBHOOK = ("--webhook-url", "https://shop.invalid/webhooks")

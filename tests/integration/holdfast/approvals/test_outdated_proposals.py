@@ -8,13 +8,13 @@ from runpy import run_path
 import pytest
 
 from holdfast.approvals import worker
+from holdfast.office.payouts.pause_commands import PausePayouts
 from infra.postgres.revisions import MIGRATIONS
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.console.office import text_of
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.races import while_paused
-from workers.payout.pauses.commands import PausePayouts
 from workers.payout.pauses.store import pause_all
 
 WHY = ("--why", "ticket 1")
@@ -300,7 +300,7 @@ def test_pause_that_commits_during_the_approval_holds(staff, unswept):
 
     while_paused(
         staff.harness.engine,
-        "workers.payout.pauses.commands.find_open_transfers",
+        "holdfast.office.payouts.pause_commands.find_open_transfers",
         lambda: sam.submit(PausePayouts(shop=scene.world.shop, why="a theft")),
         lambda: (ben.approve(number), ben.wait(number)),
     )

@@ -6,6 +6,8 @@ from datetime import timedelta
 import pytest
 
 from accounting.audit.invariants import conditions as audit
+from holdfast.office.refunds.decision_commands import RequestRefund, ResolveDispute
+from holdfast.office.repair.commands import ImportRefund
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, only_event, resolved
@@ -13,10 +15,8 @@ from tests.workflow_support.events import refund_requested
 from tests.workflow_support.harness import DAY_SECONDS
 from tests.workflow_support.races import while_paused
 from tests.workflow_support.shops import HandlerShop
-from workers.escrow.disputes.commands import RequestRefund, ResolveDispute
 from workers.escrow.interruptions.store import record_outage
 from workers.query.records.status import Delay, find_order_statuses
-from workers.recovery.commands import ImportRefund
 from workers.recovery.high_water_store import Identity, find_server, write_mark
 from workers.relay.store import find_overdue_holds
 

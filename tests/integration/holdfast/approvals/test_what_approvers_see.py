@@ -7,9 +7,9 @@ from hashlib import sha256
 import pytest
 
 from accounting.errors import CommandFailed
-from holdfast.approvals.commands import ShowProposedAccount
 from holdfast.approvals.describe import describe_effect
 from holdfast.approvals.effects import title_of
+from holdfast.office.staff.proposal_commands import ShowProposedAccount
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.console.office import text_of, value_of
 from tests.workflow_support.events import DESTINATION

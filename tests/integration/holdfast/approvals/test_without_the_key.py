@@ -7,13 +7,13 @@ import pytest
 
 from accounting.day_close.checks import DayOutcome
 from accounting.day_close.store import DayRecord, DayRecordKind, write_record
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import DESTINATION
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.passkeys import Device
-from workers.shops.terms.commands import UpdateShop
 
 WHY = ("--why", "ticket 1")
 

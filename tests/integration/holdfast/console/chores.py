@@ -2,6 +2,8 @@
 
 from unittest.mock import patch
 
+from holdfast.office.refunds.decision_commands import RequestRefund
+from holdfast.office.sellers.erasure.commands import EraseSeller
 from infra.settings import PausePayoutsOn
 from tests.integration.holdfast.console.books import ACCOUNT, SHOP, an_order
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, ScriptedBank
@@ -21,9 +23,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
-from workers.escrow.disputes.commands import RequestRefund
 from workers.payment.statement_entries.store import close_statements
-from workers.payout.erasure.commands import EraseSeller
 from workers.relay import days
 from workers.relay.reconciler import sweep
 

@@ -17,12 +17,12 @@ from psycopg import sql
 
 from holdfast.approvals.worker import execute_all
 from holdfast.cli.app import main
-from holdfast.console import readings
 from holdfast.console.config import load_console_settings, read_exposure
-from holdfast.console.pages import approvals as approvals_page
 from holdfast.console.server import serving
 from holdfast.console.sessions import Sessions
 from holdfast.console.web import Console
+from holdfast.office.overview import readings
+from holdfast.office.staff import proposal_pages as approvals_page
 from holdfast.sandbox.operators import register_operators
 from infra.settings import load_settings
 from tests.integration.holdfast.console.books import Books, fill

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from holdfast.cli.app import main
-from holdfast.console import readings
+from holdfast.office.overview import readings
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from tests.integration.holdfast.console.books import a_message
 from tests.integration.holdfast.console.office import open_office, text_of

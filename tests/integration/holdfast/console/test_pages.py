@@ -13,7 +13,10 @@ from banks.iso20022.statements.reading_store import write_file
 from banks.settlements.store import insert_parts
 from holdfast.console.app import ROUTES
 from holdfast.console.formats import money
-from holdfast.console.pages import quarantine, seller
+from holdfast.office.overview.figures import FlowReader, read_incoming_parts, read_totals
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.repair.quarantine import pages as quarantine
+from holdfast.office.sellers import pages as seller
 from infra.settings import PausePayoutsOn
 from tests.integration.holdfast.console.books import ACCOUNT, SHOP, a_message, an_order
 from tests.integration.holdfast.console.office import pages_of, text_of
@@ -30,8 +33,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.shops import HandlerShop
 from workers.payment.statement_entries.store import close_statements
-from workers.query.monitoring.overview import FlowReader, read_incoming_parts, read_totals
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.sellers import seller_profile
 from workers.relay.days import Days
 
@@ -256,8 +257,8 @@ def test_paginated_lists_show_every_row_exactly_once(office, ada, monkeypatch):
         assert len(found) == len(set(found)), path
         return len(found)
 
-    for module, name in (("seller", "_SHOWN"), ("suspense", "_A_PAGE"), ("bank", "_FILES_A_PAGE")):
-        monkeypatch.setattr(f"holdfast.console.pages.{module}.{name}", 2)
+    for module, name in (("sellers", "_SHOWN"), ("suspense", "_A_PAGE"), ("bank", "_FILES_A_PAGE")):
+        monkeypatch.setattr(f"holdfast.office.{module}.pages.{name}", 2)
     monkeypatch.setattr("workers.query.sellers.seller_profile._HOLDS_A_PAGE", 2)
     of_s_2 = "/seller?shop=lantern&id=s-2"
     assert listed(of_s_2, "Later holds", r">(o-\d+)</a>") == 7

@@ -4,12 +4,12 @@ import re
 
 import pytest
 
+from holdfast.office.payouts.limit_commands import ChangeSellerLimits
+from holdfast.office.sellers.erasure.commands import EraseSeller
 from tests.integration.holdfast.console.office import download
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data
 from tests.workflow_support.shops import HandlerShop
-from workers.payout.erasure.commands import EraseSeller
-from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
 FIGURE = re.compile(r'(?:<dt>([^<]*)</dt><dd>|<td data-label="([^"]*)" class="num">)(-?[\d,]+\.\d\d)')
 

@@ -6,12 +6,12 @@ import re
 import pytest
 from sqlalchemy import text
 
+from holdfast.office.sellers.requests import find_latest_requests
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.shops import HandlerShop
-from workers.query.sellers.seller_requests import find_latest_requests
-from workers.shops.terms.commands import UpdateShop
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from sqlalchemy import Engine, event
 
 from banks.iso20022.added.delivery import Delivery
 from holdfast.cli.app import main
-from holdfast.console.pages import taking
+from holdfast.office.bank import taking_pages as taking
 from tests.integration.holdfast.console.office import text_of, value_of
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import answering_dry_runs

@@ -10,6 +10,8 @@ from sqlalchemy import text as sql
 
 from holdfast.cli.app import main
 from holdfast.launcher.catalogue import PROCESSES
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.suspense.lists import SuspenseFilter, find_suspense
 from infra.postgres.roles import role_name
 from tests.integration.holdfast.console.books import ACCOUNT, an_order
 from tests.integration.holdfast.console.chores import a_credit, add_suspense, unpaid_orders
@@ -17,8 +19,6 @@ from tests.workflow_support.cards import CardShop, line, missing_deposit
 from tests.workflow_support.events import bank_credited, credit_data, order_paid
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from tests.workflow_support.schemas import schema_variable
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
-from workers.query.receipts.suspense import SuspenseFilter, find_suspense
 
 
 def entry(office, name):

@@ -7,6 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from holdfast.cli.app import main
+from holdfast.office.orders.postponement_commands import EndPostponement
+from holdfast.office.payouts.limit_commands import ChangeSellerLimits
+from holdfast.office.sellers.clawback_commands import AddClawback
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
@@ -27,9 +30,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.schedules import a_run, allow_schedules
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.escrow.postponements.commands import EndPostponement
-from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
 # Stored names, and ids that only Holdfast reads.
 INTERNAL = re.compile(r"\b[a-zA-Z]+_[a-z_]+\b|[0-9a-f]{8}-[0-9a-f]{4}-|\b[Cc]laim|[Tt]old by")

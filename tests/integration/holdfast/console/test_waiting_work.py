@@ -1,6 +1,6 @@
 """The overview shows how much work waits for each pool."""
 
-from holdfast.console import readings
+from holdfast.office.overview import readings
 from tests.workflow_support.child_processes import wait_until
 
 

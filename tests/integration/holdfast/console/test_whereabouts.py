@@ -7,6 +7,7 @@ import pytest
 
 from accounting.actions.fields import InputFile
 from holdfast.cli.app import main
+from holdfast.office.payouts.destination_commands import AddShopDestination
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.holdfast.console.office import text_of
 from tests.integration.workers.payout.gate.market import OTHER_WITHDRAWAL, WITHDRAWAL, Market
@@ -14,7 +15,6 @@ from tests.integration.workers.payout.gate.stops import STOPS, commit_file
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.takes import connector_by_hand, switch, take
-from workers.payout.sellers.commands import AddShopDestination
 
 BADGE = r'<span class="badge[^>]*>([^<]*)'
 

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from holdfast.doctor.api_check import check_api_watch
+from holdfast.monitoring.gauges import GAUGES
 from infra.postgres.engine import create_database_engine
 from infra.settings import load_settings, parse_settings
-from workers.query.monitoring.gauges import GAUGES
 from workers.relay.api_check import ApiWatch
 from workers.relay.loops import _plan_api_check
 

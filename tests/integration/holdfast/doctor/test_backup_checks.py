@@ -10,14 +10,14 @@ from sqlalchemy import text
 
 from holdfast.doctor.backups import check_backups, diagnose_backup
 from holdfast.doctor.diagnosis import merge_by_name
+from holdfast.monitoring.backups import find_expected_backups
+from holdfast.monitoring.gauges import read_gauges
 from infra.postgres.migrate import migrate
 from infra.postgres.roles import grant_roles, role_name
 from infra.settings import read_schema
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.postgres_pair import Member
-from workers.query.monitoring.backups import find_expected_backups
-from workers.query.monitoring.gauges import read_gauges
 
 PAGE = Path(__file__).parents[4] / "docs/operate/monitoring.md"
 SEGMENT = 16 << 20

@@ -8,13 +8,13 @@ from sqlalchemy import text
 from holdfast.doctor.database import check_database
 from holdfast.doctor.diagnosis import merge_by_name
 from holdfast.doctor.passkeys import check_passkeys
+from holdfast.office.shops.terms.commands import UpdateShop
 from infra.postgres.roles import role_name
 from infra.settings import load_settings
 from tests.integration.command_support.command_runs import a_public_key
 from tests.workflow_support.commands import execute
 from tests.workflow_support.passkeys import ORIGIN, Device
 from tests.workflow_support.shops import HandlerShop
-from workers.shops.terms.commands import UpdateShop
 
 HOST = urlsplit(ORIGIN).hostname
 

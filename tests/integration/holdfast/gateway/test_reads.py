@@ -11,6 +11,9 @@ from sqlalchemy import event, text
 from holdfast.gateway import profile_store, resources
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
+from holdfast.office.refunds.commands import RetryRefund
+from holdfast.office.sellers.commands import FreezeSeller
+from holdfast.office.shops.terms.commands import UpdateShop
 from infra.postgres.roles import role_name
 from ledger.states import DisputeState, HoldState
 from ledger.waiting import OrderState
@@ -21,12 +24,9 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
-from workers.payout.refunds.commands import RetryRefund
-from workers.payout.sellers.commands import FreezeSeller
 from workers.query.records.refunds import REFUND_STATES
 from workers.query.service.snapshots import Snapshots
-from workers.shops.terms.commands import UpdateShop
-from workers.shops.terms.store import Terms
+from workers.shops.terms_store import Terms
 
 
 class Shop(HandlerShop):

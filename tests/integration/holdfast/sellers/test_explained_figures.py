@@ -6,6 +6,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from holdfast.office.books.reports import Interval, report_sellers
+from holdfast.office.orders.postponement_commands import EndPostponement
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.sellers.credit_commands import CreditSeller
+from holdfast.office.suspense.commands import RepayDebt, ResolveDebit
 from tests.integration.holdfast.sellers.market import Bank, Market
 from tests.integration.workers.escrow.rows_before_0_13 import holds_before_0_13
 from tests.workflow_support.cards import CardShop, line
@@ -22,11 +27,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.links import add_link, enable_page
 from tests.workflow_support.seller_page import serving_page, visitor
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.escrow.credits.commands import CreditSeller
-from workers.escrow.postponements.commands import EndPostponement
-from workers.payment.statement_entries.commands import RepayDebt, ResolveDebit
-from workers.query.finance.reports import Interval, report_sellers
 from workers.query.sellers import sales
 
 ALL_TIME = {"from": "2020-01-01T00:00:00Z", "to": "2100-01-01T00:00:00Z"}

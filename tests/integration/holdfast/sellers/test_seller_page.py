@@ -8,6 +8,11 @@ from uuid import uuid4
 
 import pytest
 
+from holdfast.office.payouts.limit_commands import ChangeShopLimits
+from holdfast.office.payouts.pause_commands import PausePayouts
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.sellers.commands import FreezeSeller, UnfreezeSeller
+from holdfast.office.sellers.password_commands import ResetPassword
 from holdfast.sellers import endpoints, store, views
 from holdfast.sellers.app import SITE, VIEWS
 from holdfast.sellers.requests import read_request
@@ -20,12 +25,7 @@ from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
 from tests.workflow_support.iso_connector import BankOfFiles
 from tests.workflow_support.seller_page import serving_page, visitor
 from tests.workflow_support.takes import connector_by_hand, take
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.instructions import BankStatus, TransferAnswer
-from workers.payout.pauses.commands import PausePayouts
-from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
-from workers.payout.withdrawals.limit_commands import ChangeShopLimits
 
 ALL_TIME = {"currency": "EUR", "from": "2020-01-01T00:00:00Z", "to": "2100-01-01T00:00:00Z"}
 ID = f"page-{uuid4().hex}"

@@ -5,8 +5,8 @@ from uuid import UUID
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from sqlalchemy import Connection
 
+from holdfast.office.shops.keys.store import end_sender_key
 from infra.keys import senders
-from workers.shops.keys.store import end_sender_key
 
 SECRET = b"planted-hmac-secret-0123456789ab"
 PUBLIC = Ed25519PrivateKey.from_private_bytes(bytes(range(32))).public_key().public_bytes_raw()

@@ -14,13 +14,13 @@ import pytest
 from psycopg import errors, sql
 from sqlalchemy import create_engine
 
+from holdfast.monitoring.gauges import GAUGES, Gauge
 from infra.postgres.revisions import PREVIOUS_REVISION, head_revision
 from infra.postgres.rights_check import find_missing_rights
 from infra.postgres.roles import GRANTS, NotTheOwner, RolesMissing, grant_roles, role_name
 from infra.postgres.tables import metadata
 from infra.settings import read_schema
 from tests.workflow_support.child_processes import wait_until
-from workers.query.monitoring.gauges import GAUGES, Gauge
 from workers.runtime.process import WrongDeployment, must_have_own_login
 
 PAGE = Path(__file__).parents[4] / "docs/reference/database-roles.md"

@@ -336,7 +336,7 @@ def test_fsync_off_is_refused_in_production_and_a_warning_elsewhere(pair: Postgr
             check_deployment(engine, production)
 
 
-@pytest.mark.parametrize("module", ["workers.payment.worker", "workers.exporter.worker"])
+@pytest.mark.parametrize("module", ["workers.payment.worker", "holdfast.exporter.worker"])
 @pytest.mark.parametrize(
     ("change", "message"),
     [

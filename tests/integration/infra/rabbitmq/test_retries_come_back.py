@@ -15,6 +15,8 @@ from msgspec import structs
 from sqlalchemy import Engine, text
 
 from accounting.journal.unit_of_work import Transactions
+from holdfast.office.repair.quarantine.republishing import replayed_message
+from holdfast.office.repair.quarantine.store import RecordFilter, lock_open
 from infra.messaging.quarantine import quarantine_message
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.exchange_names import DEAD_LETTER_EXCHANGE
@@ -28,8 +30,6 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
     send,
     wait_until,
 )
-from workers.quarantine.republishing import replayed_message
-from workers.quarantine.store import RecordFilter, lock_open
 from workers.relay.recorder import record
 
 SECONDS = range(1, 82)

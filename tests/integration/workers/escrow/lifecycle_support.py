@@ -6,6 +6,8 @@ import pytest
 from sqlalchemy import text
 
 from accounting.audit.invariants import effects, evidence, orders, protection, refunds, witnesses
+from holdfast.office.history.order_history import trace_order
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.integration.workers.escrow.disputes.dispute_support import SELLER
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
@@ -13,8 +15,6 @@ from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.stepped_clock import stepped_clock
-from workers.query.trace.order_history import trace_order
-from workers.shops.terms.commands import UpdateShop
 
 
 @pytest.fixture(scope="module")

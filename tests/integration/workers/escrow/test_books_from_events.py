@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.gateway.feed import FeedQuery, read_page
+from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
+from holdfast.office.suspense.commands import RepayDebt
 from ledger.ids import new_id
 from schemas.outgoing import SellerFrozen, SellerUnfrozen
 from tests.workflow_support.cards import CardShop, line
@@ -33,8 +35,6 @@ from tests.workflow_support.shop_books import (
     read_events,
 )
 from tests.workflow_support.shop_costs import allow_costs
-from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
-from workers.payment.statement_entries.commands import RepayDebt
 
 GUIDE = Path(__file__).parents[4] / "docs/shops/books.md"
 

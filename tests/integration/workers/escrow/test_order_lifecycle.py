@@ -12,6 +12,10 @@ from accounting.actions.store import Action, record_actions
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
+from holdfast.office.refunds.decision_commands import LostRefund, adopt_refund
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.shops.terms.commands import UpdateShop
+from holdfast.office.suspense.commands import AssignCredit
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from ledger.waiting import OrderState
 from tests.integration.workers.escrow.disputes.dispute_support import (
@@ -57,15 +61,11 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.races import while_paused
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.escrow.disputes.commands import LostRefund, adopt_refund
 from workers.escrow.intake import receive_escrow_events
-from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import find_order_statuses
-from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["clock", "engine"]
 

@@ -11,6 +11,8 @@ from sqlalchemy import text
 from sqlalchemy.exc import IntegrityError
 
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.orders import postponement_commands as commands
+from holdfast.office.orders.postponement_commands import EndPostponement
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
@@ -45,8 +47,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 from workers.escrow.disputes.handlers import receive_round
-from workers.escrow.postponements import commands
-from workers.escrow.postponements.commands import EndPostponement
 from workers.ordering.handlers import record_failure
 from workers.ordering.store import delete_processed_events
 

@@ -12,6 +12,10 @@ from sqlalchemy import event
 
 from accounting.amounts import money
 from accounting.errors import CommandFailed
+from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
+from holdfast.office.sellers.credit_commands import CreditSeller
+from holdfast.office.sellers.erasure.commands import EraseSeller
+from holdfast.office.suspense.commands import AcceptCredit
 from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.workflow_support.cards import CardShop, audit_findings, line
@@ -28,10 +32,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.races import while_paused
 from tests.workflow_support.shop_costs import allow_costs
-from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
-from workers.escrow.credits.commands import CreditSeller
-from workers.payment.statement_entries.commands import AcceptCredit
-from workers.payout.erasure.commands import EraseSeller
 from workers.recovery.replay.store import find_due_holds
 
 # Safeguarding is by currency, so each shop has its own.

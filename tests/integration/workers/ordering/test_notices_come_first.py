@@ -2,10 +2,10 @@
 
 import pytest
 
+from holdfast.office.cards.loss_commands import DismissLoss
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.workflow_support.cards import CardShop, line, notice_reported
 from tests.workflow_support.events import order_paid
-from workers.escrow.card_orders.commands import DismissLoss
 from workers.ordering.handlers import record_failure
 from workers.ordering.store import block_referenced_orders, delete_processed_events
 from workers.payment.orders.handlers import receive_orders

@@ -12,6 +12,7 @@ from itertools import zip_longest
 import pytest
 
 from accounting.audit.invariants import orders, protection, refunds, settlements, verification, withdrawals
+from holdfast.office.history.order_history import trace_order
 from ledger.accounts import SELLER_KINDS
 from schemas.inbound import INBOUND
 from tests.integration.model.model_comparison import forget_everything
@@ -20,7 +21,6 @@ from tests.integration.workers.ordering.simulated_queues import BEGINNING, SECON
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.links import enable_page
-from workers.query.trace.order_history import trace_order
 
 HISTORIES = int(os.environ.get("HOLDFAST_ORDERING_HISTORIES", "45"))
 SEED = int(os.environ.get("HOLDFAST_MODEL_SEED", "1"))

@@ -2,12 +2,12 @@
 
 import pytest
 
+from holdfast.monitoring.gauges import read_gauges
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.refunds.decision_commands import RequestRefund
 from tests.integration.command_support.client_accounts import BY_TWO
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, order_paid
-from workers.escrow.disputes.commands import RequestRefund
-from workers.query.monitoring.gauges import read_gauges
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
 CART = {"a": 6_000, "b": 4_000}
 A = {"a": 6_000}

@@ -10,11 +10,11 @@ from sqlalchemy import Connection, Engine, event, text
 
 from accounting.reconciliation.reversal_store import is_open_reversal_sql
 from holdfast.cli.app import main
+from holdfast.monitoring.backlog import read_backlogs
+from holdfast.monitoring.gauges import read_gauges
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from tests.workflow_support.schemas import in_schema
 from workers.escrow.holds.exposure_store import count_released_without_credit
-from workers.query.monitoring.backlog import read_backlogs
-from workers.query.monitoring.gauges import read_gauges
 from workers.relay.reconciler import sweep
 
 _BIG = ("bank_credits", "disputes", "events", "holds", "inbox", "payments", "postings", "refunds")

@@ -1,12 +1,12 @@
 """After a restore, only refunds that the bank accepted are expected in its list of transfers."""
 
+from holdfast.office.refunds.commands import retry_refund
 from tests.integration.command_support.order_in_parts import Order
 from tests.integration.workers.escrow.disputes.dispute_support import comes_again, paid_order, taken
 from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import refund_requested
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.payout.refunds.commands import retry_refund
 from workers.recovery.decisions import compare_transfers
 from workers.recovery.store import find_known_transfers
 

@@ -7,6 +7,8 @@ import pytest
 from sqlalchemy import text
 
 from accounting.journal.postings import SellerCurrency
+from holdfast.office.orders.release_commands import PauseReleases, ResumeReleases
+from holdfast.office.repair.commands import DeclareDataLoss, RequestReplay
 from infra.postgres.roles import grant_roles, role_name
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, resolved
 from tests.integration.workers.recovery.database_copies import declare_marks, losses
@@ -14,8 +16,6 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.shops import HandlerShop
 from workers.escrow.holds.overdue_store import has_due_holds
-from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
-from workers.recovery.commands import DeclareDataLoss, RequestReplay
 from workers.recovery.data_loss_store import end_losses, record_loss
 from workers.recovery.high_water_store import Identity, find_server, write_mark
 

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 import pytest
 from sqlalchemy import event, text
 
+from holdfast.monitoring.backlog import read_backlogs
 from infra.rabbitmq import declaring
 from infra.rabbitmq.queue_depth import UNKNOWN_DEPTH, QueueDepth
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY, PAYMENT_INTAKE, RETAINED_QUEUES
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import BATCH, Amqp, Message, now
-from workers.query.monitoring.backlog import read_backlogs
 from workers.relay import backlog_meter
 from workers.relay.backlog_meter import BacklogMeter
 

@@ -6,6 +6,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec.structs import replace
 
+from holdfast.monitoring.health import read_deferred_seconds
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
 from infra.rabbitmq.messages import PublishOutcome, dead_letter_message, dead_letter_queue, delivery_from_wire
 from tests.integration.infra.keys.gates import Gate, ingress, order_from
@@ -15,7 +16,6 @@ from workers.ordering.message_store import delete_finished_messages
 from workers.ordering.messages import keep_deferred, keep_failed
 from workers.ordering.store import delete_processed_events
 from workers.payment.orders.handlers import receive_orders
-from workers.query.monitoring.health import read_deferred_seconds
 from workers.relay.lost_events import resend_lost_events
 from workers.relay.reconciler import sweep
 from workers.relay.recorder import record

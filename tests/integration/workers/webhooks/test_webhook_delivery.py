@@ -8,10 +8,10 @@ import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from holdfast.doctor.shops import check_webhooks
+from holdfast.monitoring.gauges import read_gauges
 from infra.messaging.outbox import delete_old_answers
 from infra.rabbitmq import declaring
 from tests.workflow_support.child_processes import wait_until
-from workers.query.monitoring.gauges import read_gauges
 from workers.webhooks.decisions import FIRST_REQUESTS, REQUESTS_PER_SHOP
 from workers.webhooks.intake import check_for_missed, read_event_ids
 

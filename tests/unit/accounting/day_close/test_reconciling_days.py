@@ -7,8 +7,8 @@ import pytest
 
 from accounting.reconciliation.store import OperatingAccount, Statement
 from banks.calendars import StatementCalendar
+from holdfast.office.books.day_close import days_without_statement
 from ledger.statement_order import in_order
-from workers.query.finance.day_close import days_without_statement
 
 # A Friday; the Thursday and Friday after it are the holidays of Christmas.
 

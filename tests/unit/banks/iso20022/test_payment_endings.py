@@ -7,7 +7,7 @@ import pytest
 from banks.calendars import StatementCalendar
 from banks.ibans import is_other_account
 from banks.iso20022.payments.lapsing import first_day_to_cancel
-from workers.banking.files.awaited_debits import waits_until
+from workers.banking.awaited_debits import waits_until
 
 TARGET = StatementCalendar(None, every_business_day=True).days
 SENT = "DE89370400440532013000"

@@ -10,7 +10,7 @@ from accounting.errors import BadUsage
 from banks.iso20022.profile import Sftp, read_profile
 from banks.iso20022.transport import sftp
 from holdfast.cli.broker_passwords import read_password, read_passwords
-from holdfast.cli.commands.chain import read_keys
+from holdfast.office.books.chain_cli import read_keys
 from tests.workflow_support.system import CHECKOUT
 
 PASSWORD = "a-long-enough-password"

@@ -47,7 +47,7 @@ def test_command_imports_no_other_command_module() -> None:
         " print(*(name for name in sys.modules if name.startswith('holdfast.cli.commands.')))"
     )
     ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert ran.stdout.split() == ["holdfast.cli.commands.balances"]
+    assert ran.stdout.split() == ["holdfast.office.sellers.balance_cli"]
 
 
 @pytest.mark.parametrize("line", ["order list acme", "shop list", "trace --shop acme --order o-1"])
@@ -97,9 +97,9 @@ def test_subcommand_does_not_import_the_workers_of_its_siblings(line: str) -> No
     assert "holdfast.cli.running" in imported
     assert not imported & {
         "schemas.inbound",
-        "workers.escrow.carry_over.commands",
-        "workers.payment.settlements.commands",
-        "workers.payout.sellers.commands",
+        "holdfast.office.shops.carry_over.commands",
+        "holdfast.office.cards.commands",
+        "holdfast.office.sellers.commands",
     }
 
 
@@ -125,10 +125,10 @@ def test_operators_commands_import_slow_libraries_only_when_they_use_them() -> N
 
 def test_waiting_for_a_command_imports_no_other_command() -> None:
     imported = _imported_by(
-        "import workers.shops.commands; from holdfast.approvals.catalogue import find_command;"
-        " assert find_command('shop suspend') is workers.shops.commands.SuspendShop"
+        "import holdfast.office.shops.commands; from holdfast.approvals.catalogue import find_command;"
+        " assert find_command('shop suspend') is holdfast.office.shops.commands.SuspendShop"
     )
-    assert "workers.recovery.commands" not in imported
+    assert "holdfast.office.repair.commands" not in imported
 
 
 def test_importing_the_events_builds_no_validator() -> None:
@@ -195,7 +195,7 @@ def _run_after_command(arguments, statements):
 
 def test_command_imports_only_what_it_uses():
     imported = _run_after_command(["clawback", "add", "--help"], "print(*sys.modules)").stdout.split()
-    assert "workers.escrow.clawbacks.commands" in imported
+    assert "holdfast.office.sellers.clawback_commands" in imported
     assert "sqlalchemy" not in imported
 
 

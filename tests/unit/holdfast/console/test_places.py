@@ -1,9 +1,9 @@
 """Every place and every stop has its words."""
 
 from holdfast.console.labels import LABELS
+from holdfast.office.history.places import PLACES, STOPS
+from holdfast.office.payouts.whereabouts import Place
 from workers.payout.gate.decisions import GateReason
-from workers.query.records.whereabouts import Place
-from workers.query.trace.places import PLACES, STOPS
 
 
 def test_every_place_has_a_badge_and_a_sentence():

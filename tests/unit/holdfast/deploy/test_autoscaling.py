@@ -7,13 +7,13 @@ import jsonschema
 import pytest
 import yaml
 
+from holdfast.monitoring.backlog import QUERIES
 from infra.rabbitmq.access import WORKER_QUEUES
 from infra.rabbitmq.topology import ESCROW_HOLD, PAYOUT_PASSWORD, QUARANTINE_QUEUE, WORK_QUEUES
 from infra.settings import Settings
 from tests.unit.holdfast.deploy.deployment_files import NAMES, WRITTEN, of_kind, workloads
 from tests.unit.infra.observability.metric_names import known_series, names_in, selectors_in
 from tests.unit.infra.observability.promtool import CHECKOUT, promtool
-from workers.query.monitoring.backlog import QUERIES
 
 # All of their commands name rows that the backlog counts.
 _COUNTED_IN_ROWS = {ESCROW_HOLD, PAYOUT_PASSWORD}

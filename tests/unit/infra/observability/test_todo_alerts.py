@@ -2,10 +2,10 @@
 
 import pytest
 
+from holdfast.exporter.todo import REQUIRED_PROCESSES, TODO_ITEMS, TODO_OLDEST_SECONDS
 from holdfast.launcher.catalogue import PROCESSES
+from holdfast.office.overview.tasks import TaskKind
 from tests.unit.infra.observability.promtool import RULES, promtool, write_yaml
-from workers.exporter.todo import REQUIRED_PROCESSES, TODO_ITEMS, TODO_OLDEST_SECONDS
-from workers.query.operators.tasks import TaskKind
 
 _TWO_DAYS = 2 * 86_400
 # The kinds that have a rule of their own, and the other series that such an item causes.

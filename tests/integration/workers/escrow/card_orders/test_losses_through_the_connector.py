@@ -2,12 +2,12 @@
 
 import pytest
 
+from holdfast.office.cards.commands import AddProvider
 from tests.integration.banks.iso20022.connector_process import environment
 from tests.integration.command_support.connected_bank import STRIPE, bank, stripe_report
 from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, audit_findings
 from tests.workflow_support.events import refund_requested
-from workers.payment.settlements.commands import AddProvider
 
 pytestmark = pytest.mark.release
 

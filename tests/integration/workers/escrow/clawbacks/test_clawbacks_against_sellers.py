@@ -6,6 +6,7 @@ from uuid import UUID, uuid4
 import pytest
 from sqlalchemy.exc import IntegrityError
 
+from holdfast.office.payouts.commands import execute_rejection
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     held_order,
@@ -19,7 +20,6 @@ from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import Harness
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
-from workers.payout.withdrawals.commands import execute_rejection
 from workers.payout.withdrawals.decisions import Proposal, ReviewVerdict
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 

@@ -6,6 +6,9 @@ import random
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.refunds.card_commands import CancelRefund
+from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
+from holdfast.office.sellers.credit_commands import CreditSeller
 from ledger.released_share import ReleasedShare
 from tests.integration.workers.escrow.disputes.fee_support import (
     assert_all_agree,
@@ -16,9 +19,6 @@ from tests.integration.workers.escrow.disputes.fee_support import (
     sell,
 )
 from tests.integration.workers.payment.settlements.card_support import emitted, payable, sellers_of
-from workers.escrow.card_orders.commands import CancelRefund
-from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
-from workers.escrow.credits.commands import CreditSeller
 
 GOODS = (100_00, 10_00)
 RELEASE = ("release",)

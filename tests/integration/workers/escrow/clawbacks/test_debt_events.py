@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,
@@ -17,7 +18,6 @@ from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import EmittedEvent, Harness
-from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 
 
 def fields_of(emitted: list[EmittedEvent], type_: str, *fields: str) -> tuple[Any, ...]:

@@ -5,6 +5,8 @@ from typing import Any
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.refunds.commands import retry_refund
+from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     comes_again,
@@ -32,10 +34,8 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness, command_of
 from tests.workflow_support.races import met_at_a_lock
-from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.payment.statement_entries import handlers as payment
 from workers.payment.statement_entries.suspense import decide_debit
-from workers.payout.refunds.commands import retry_refund
 from workers.relay.reconciler import sweep
 
 

@@ -9,6 +9,11 @@ from sqlalchemy import text
 
 from accounting.audit.run import run_audit
 from accounting.errors import BadUsage
+from holdfast.office.cards.loss_commands import DismissLoss
+from holdfast.office.refunds.card_commands import CancelRefund
+from holdfast.office.refunds.decision_commands import LostRefund, RequestRefund, ResolveDispute, adopt_refund
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.shops.commands import CloseShop
 from tests.integration.workers.escrow.disputes.fee_support import (
     assert_all_agree,
     move,
@@ -30,11 +35,7 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
-from workers.escrow.card_orders.commands import CancelRefund, DismissLoss
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.escrow.disputes.commands import LostRefund, RequestRefund, ResolveDispute, adopt_refund
 from workers.query.sellers.seller_profile import read_statement_page
-from workers.shops.commands import CloseShop
 
 # Items, as (price, commission).
 GOODS = (100_00, 10_00)

@@ -6,6 +6,10 @@ import pytest
 
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
+from holdfast.office.orders.commands import CancelOrder
+from holdfast.office.refunds.commands import RetryRefund
+from holdfast.office.shops.remaining_store import find_remaining
+from holdfast.office.suspense.commands import ReturnCredit, UndoMatch
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,
@@ -27,11 +31,7 @@ from tests.workflow_support.events import (
     order_delivered,
     refund_requested,
 )
-from workers.escrow.disputes.commands import CancelOrder
-from workers.payment.statement_entries.commands import ReturnCredit, UndoMatch
-from workers.payout.refunds.commands import RetryRefund
 from workers.query.records.status import find_order_statuses
-from workers.shops.remaining_store import find_remaining
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
+from holdfast.office.sellers.clawback_commands import AddClawback
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
@@ -16,7 +17,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import side_by_side
-from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.holds.exposure_store import count_released_without_credit, find_exposed
 from workers.relay.reconciler import sweep
 

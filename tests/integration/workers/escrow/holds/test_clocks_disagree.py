@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from sqlalchemy import Engine
 
+from holdfast.monitoring.gauges import read_gauges
 from infra.messaging.outbox import MAX_BACK_OFF_SECONDS, bring_near, lease_commands, lease_events
 from infra.observability.metrics import HOLDS_AWAITING_CLOCK
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
@@ -23,7 +24,6 @@ from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
 from workers.escrow.holds import handlers
 from workers.messages import ReleaseHold
-from workers.query.monitoring.gauges import read_gauges
 from workers.relay.reconciler import sweep
 from workers.relay.store import find_overdue_holds
 

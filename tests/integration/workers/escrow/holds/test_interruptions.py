@@ -7,15 +7,15 @@ import pytest
 from prometheus_client import REGISTRY
 
 from accounting.audit.invariants import conditions as audit
+from holdfast.monitoring.gauges import read_gauges
+from holdfast.office.orders.release_commands import PauseReleases, ResumeReleases
 from ledger.waiting import Why
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, held_order, state_of
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data
 from workers.escrow.holds.exposure_store import find_fitting_again
-from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.escrow.interruptions.store import find_in_force, record_outage, restore_lost
 from workers.query.listing.lists import ListFilter
-from workers.query.monitoring.gauges import read_gauges
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import Delay, find_order_statuses
 from workers.relay.store import find_overdue_holds

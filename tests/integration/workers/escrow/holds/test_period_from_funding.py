@@ -6,6 +6,8 @@ import pytest
 from sqlalchemy.exc import IntegrityError
 
 from accounting.errors import CommandFailed
+from holdfast.office.shops.terms.commands import UpdateShop
+from holdfast.office.suspense.commands import AssignCredit
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,
@@ -33,11 +35,9 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_delivered, order_paid
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.recovery.replay.store import find_due_holds
 from workers.relay.reconciler import sweep
-from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["clock", "engine"]
 

@@ -7,6 +7,10 @@ import pytest
 from sqlalchemy.exc import IntegrityError
 
 from accounting.journal.postings import SellerCurrency
+from holdfast.office.orders.delivery_commands import RecordDeliveries
+from holdfast.office.overview.figures import read_due
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.refunds.decision_commands import ResolveDispute
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,
@@ -34,10 +38,6 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import order_delivered, order_postponed, refund_requested
 from tests.workflow_support.harness import DAY_SECONDS as DAY
-from workers.escrow.disputes.commands import ResolveDispute
-from workers.escrow.disputes.delivery_commands import RecordDeliveries
-from workers.query.monitoring.overview import read_due
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.records.status import find_order_statuses
 from workers.query.sellers.next_releases import find_next_releases
 from workers.relay.reconciler import sweep

@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from holdfast.office.orders.release_commands import PauseReleases, ResumeReleases
 from tests.integration.workers.escrow.disputes.dispute_support import (
     charged_back,
     credited_again,
@@ -16,7 +17,6 @@ from tests.workflow_support import harness as harness_module
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import bank_credited, credit_data, order_delivered
 from tests.workflow_support.harness import Harness
-from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.escrow.interruptions.store import record_outage
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.relay.reconciler import sweep

@@ -3,11 +3,11 @@
 from collections import Counter, defaultdict
 
 from accounting.journal.platform_balance import find_platform_balance
+from holdfast.office.cards.loss_commands import DismissLoss
+from holdfast.office.cards.unnamed_losses import find_unnamed_losses
 from tests.workflow_support.books import balance
 from tests.workflow_support.cards import line
 from tests.workflow_support.events import an_event, fresh, refund_requested
-from workers.escrow.card_orders.commands import DismissLoss
-from workers.query.records.unnamed_losses import find_unnamed_losses
 from workers.relay.reconciler import sweep
 
 SIGNS = {"payment": 1, "chargeback_reversal": 1, "refund_reversal": 1}

@@ -4,13 +4,13 @@ from datetime import timedelta
 
 import pytest
 
+from holdfast.office.cards.commands import AddProvider
 from tests.integration.banks.iso20022.connector_process import environment
 from tests.integration.command_support.client_accounts import BY_TWO, safeguarded
 from tests.integration.command_support.connected_bank import STRIPE, bank, stripe_report
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.cards import CardShop, audit_findings
 from tests.workflow_support.events import an_event, refund_requested
-from workers.payment.settlements.commands import AddProvider
 
 pytestmark = pytest.mark.release
 

@@ -8,6 +8,10 @@ import pytest
 from sqlalchemy import text
 
 from accounting.errors import CommandFailed
+from holdfast.office.cards.loss_commands import AssignLoss, WithdrawLoss
+from holdfast.office.history.order_history import trace_order
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.refunds.card_commands import CancelRefund
 from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.workers.payment.settlements.card_support import (
     SIGNS,
@@ -25,9 +29,6 @@ from tests.integration.workers.payment.settlements.card_support import (
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn, missing_deposit
 from tests.workflow_support.events import fresh, order_data, order_paid, refund_requested
-from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
-from workers.query.trace.order_history import trace_order
 
 PAID = ("payment", 10_000)
 A_BACK = ("chargeback", 6_000)

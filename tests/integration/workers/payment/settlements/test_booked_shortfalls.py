@@ -4,11 +4,11 @@ import pytest
 
 from accounting.safeguarding.shortfall_store import find_shortfalls
 from accounting.safeguarding.store import read_requirement
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.suspense.commands import BookCharge, BookFunding
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.days import today
 from tests.workflow_support.events import bank_credited, credit_data, dispute_opened, order_data, order_paid
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.payment.statement_entries.commands import BookCharge, BookFunding
 
 
 def a_shop(harness, currency, opening=None, **terms):

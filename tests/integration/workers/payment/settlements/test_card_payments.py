@@ -11,6 +11,12 @@ from accounting.audit.invariants import settlements as audit
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
+from holdfast.office.cards.commands import BookDeposit, MatchSettlement, ResolveLine
+from holdfast.office.history.order_history import trace_order
+from holdfast.office.refunds.commands import SettleRefund
+from holdfast.office.suspense.commands import AssignCredit, ResolveDebit, ReturnCredit
+from holdfast.office.suspense.lists import SuspenseFilter, find_suspense
+from holdfast.office.suspense.return_commands import MatchReturn
 from infra.postgres.roles import grant_roles, role_name
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.integration.workers.payment.settlements.card_support import emitted, payable, read
@@ -28,13 +34,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness, database_engine
 from workers.payment.settlements import store as settlement_store
-from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
-from workers.payment.statement_entries.commands import AssignCredit, ResolveDebit, ReturnCredit
-from workers.payment.statement_entries.return_commands import MatchReturn
-from workers.payout.refunds.commands import SettleRefund
 from workers.query.receipts.settlements import find_open_lines, find_settlements
-from workers.query.receipts.suspense import SuspenseFilter, find_suspense
-from workers.query.trace.order_history import trace_order
 from workers.relay.reconciler import sweep
 
 PAYER = "DE02120300000000202051"

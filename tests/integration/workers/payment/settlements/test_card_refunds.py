@@ -8,6 +8,11 @@ from sqlalchemy import event, text
 
 from accounting.audit.invariants import settlements as audit
 from accounting.errors import CommandFailed
+from holdfast.office.cards.loss_commands import CorrectCardOrder
+from holdfast.office.cards.overcharges import find_overcharges
+from holdfast.office.history.order_history import trace_order
+from holdfast.office.refunds.card_commands import CancelRefund
+from holdfast.office.refunds.commands import SettleRefund
 from infra.postgres.roles import grant_roles, role_name
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,
@@ -26,14 +31,10 @@ from tests.workflow_support.earlier_releases import paired
 from tests.workflow_support.events import an_event, fresh, order_data, order_paid, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.shop_books import assert_books_agree
-from workers.escrow.card_orders.commands import CancelRefund, CorrectCardOrder
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
 from workers.payment.orders.handlers import receive_orders
-from workers.payout.refunds.commands import SettleRefund
-from workers.query.finance.card_overcharges import find_overcharges
 from workers.query.records.status import find_order_statuses
-from workers.query.trace.order_history import trace_order
 from workers.relay.reconciler import sweep
 
 

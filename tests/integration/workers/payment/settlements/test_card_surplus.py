@@ -2,11 +2,11 @@
 
 import pytest
 
+from holdfast.office.history.order_history import trace_order
 from tests.integration.workers.payment.settlements.card_support import emitted, of, request
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import audit_findings, line, parts_of, provider_settled
 from tests.workflow_support.events import fresh, order_paid
-from workers.query.trace.order_history import trace_order
 
 
 def status(shop, order):

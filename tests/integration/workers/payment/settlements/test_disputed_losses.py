@@ -13,6 +13,7 @@ from msgspec import structs
 from sqlalchemy import text
 
 from accounting.audit.run import CHECKS
+from holdfast.office.cards.overcharges import find_overcharges
 from tests.integration.workers.payment.settlements.card_support import let_all_share
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line, loss_assigned
@@ -23,7 +24,6 @@ from tests.workflow_support.events import (
     order_paid,
     refund_requested,
 )
-from workers.query.finance.card_overcharges import find_overcharges
 from workers.relay.reconciler import sweep
 
 REPLAY = "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (:at, :at, 'ada', 'restore')"

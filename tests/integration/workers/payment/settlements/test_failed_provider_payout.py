@@ -2,10 +2,10 @@
 
 import pytest
 
+from holdfast.office.cards.commands import AddProvider
 from tests.integration.banks.iso20022.connector_process import environment
 from tests.integration.command_support.connected_bank import STRIPE, bank, stripe_report
 from tests.workflow_support.cards import CardShop, audit_findings
-from workers.payment.settlements.commands import AddProvider
 
 pytestmark = pytest.mark.release
 

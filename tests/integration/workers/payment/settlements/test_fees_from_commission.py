@@ -7,13 +7,13 @@ from functools import partial
 import pytest
 from sqlalchemy import event
 
+from holdfast.office.orders.release_commands import PauseReleases
 from infra.postgres.roles import grant_roles, role_name
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh, refund_requested
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.races import while_paused
-from workers.escrow.interruptions.commands import PauseReleases
 from workers.messages import ApplySettlements
 from workers.payment.settlements.handlers import apply_settlements
 from workers.recovery.replay.store import find_due_holds

@@ -11,11 +11,11 @@ from unittest.mock import patch
 import pytest
 
 from banks.settlements.reports import as_events, read_settlements, recognise
+from holdfast.office.cards.commands import AddProvider
 from tests.integration.workers.payment.settlements.card_support import emitted, request, send
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, provider_settled
 from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh
-from workers.payment.settlements.commands import AddProvider
 from workers.query.records.kept import find_kept
 from workers.query.records.status import find_order_statuses
 

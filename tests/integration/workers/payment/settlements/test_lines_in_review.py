@@ -6,12 +6,12 @@ from sqlalchemy import text
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.audit.invariants import settlements as audit
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.cards.commands import BookDeposit, MatchSettlement, ResolveLine
 from schemas.provider_settled import SIGN_OF_KIND
 from tests.integration.workers.payment.settlements.card_support import payable
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, register_signers
-from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
 from workers.query.listing.lists import ListFilter
 from workers.query.receipts.settlements import find_open_lines
 from workers.query.records.orders import ORDERS, ByOrderId

@@ -7,6 +7,8 @@ from unittest.mock import patch
 import pytest
 from msgspec import structs
 
+from holdfast.office.cards.loss_commands import AssignLoss, WithdrawLoss
+from holdfast.office.refunds.card_commands import CancelRefund
 from ledger.ids import new_id
 from schemas.outgoing import NoticeAccepted
 from tests.integration.workers.payment.settlements.card_support import (
@@ -26,7 +28,6 @@ from tests.workflow_support.events import (
     order_paid,
     register_signers,
 )
-from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.escrow.intake import receive_escrow_events
 from workers.escrow.notices.store import insert_notice
 from workers.runtime.intake import deduplicate_events

@@ -5,10 +5,10 @@ from itertools import permutations
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.cards.commands import AddProvider, MatchSettlement, ResolveLine
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh, order_data, order_paid
-from workers.payment.settlements.commands import AddProvider, MatchSettlement, ResolveLine
 from workers.query.receipts.settlements import find_settlements
 
 

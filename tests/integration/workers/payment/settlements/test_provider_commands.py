@@ -1,10 +1,10 @@
 """`holdfast provider` and `holdfast shop deposit`, with reconciliation and safeguarding after each step."""
 
+from holdfast.monitoring.gauges import read_gauges
 from tests.integration.command_support.client_accounts import BY_TWO, an_account, safeguarded
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.days import today
 from tests.workflow_support.events import fresh, refund_requested, statement_closed, statement_data
-from workers.query.monitoring.gauges import read_gauges
 
 
 def test_provider_commands_take_a_new_shop_from_report_to_funded_orders(cli, harness):

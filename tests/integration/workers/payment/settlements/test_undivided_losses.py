@@ -5,6 +5,8 @@ from datetime import timedelta
 
 import pytest
 
+from holdfast.office.cards.loss_commands import DismissLoss
+from holdfast.office.refunds.card_commands import CancelRefund
 from infra.postgres.revisions import PREVIOUS_REVISION
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,
@@ -23,7 +25,6 @@ from tests.workflow_support.days import today
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.shop_books import assert_books_agree
-from workers.escrow.card_orders.commands import CancelRefund, DismissLoss
 from workers.ordering.store import find_charged_back_sellers
 from workers.payout.withdrawals.store import find_withdrawable
 

@@ -8,12 +8,12 @@ import pytest
 from msgspec import structs
 
 from accounting.errors import CommandFailed
+from holdfast.office.cards.loss_commands import DismissLoss
+from holdfast.office.cards.unnamed_losses import find_unnamed_losses
 from tests.integration.workers.payment.settlements.card_support import emitted, of, paid, request, scan, send
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, notice_reported
 from tests.workflow_support.events import an_event, order_paid
-from workers.escrow.card_orders.commands import DismissLoss
-from workers.query.records.unnamed_losses import find_unnamed_losses
 
 B = {"b": 40_00}
 LINE_OF = {"dispute lost": "chargeback", "refund refunded": "refund"}

@@ -2,9 +2,9 @@
 
 import pytest
 
+from holdfast.office.cards.commands import MatchSettlement
+from holdfast.office.shops.remaining_store import find_remaining
 from tests.workflow_support.cards import CardShop, line
-from workers.payment.settlements.commands import MatchSettlement
-from workers.shops.remaining_store import find_remaining
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import met_at_a_lock
-from workers.payout.refunds.commands import send_credit_back
+from workers.payout.refunds.sending_back import send_credit_back
 
 BY_TWO = ("--why", "paid twice", "--operator", "ada", "--second-operator", "grace", "--json")
 

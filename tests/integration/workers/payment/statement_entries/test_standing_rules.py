@@ -13,6 +13,9 @@ from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATOR
 from banks.amounts import decimal_text
 from banks.iso20022.transport.kept_files import write_durably
 from banks.keys import make_signing_key
+from holdfast.office.payouts.pause_commands import PausePayouts, ResumePayouts
+from holdfast.office.shops.terms.commands import UpdateShop
+from holdfast.office.suspense.commands import SplitCredit
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_INTAKE
 from ledger.ids import derive_id
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
@@ -42,14 +45,11 @@ from tests.workflow_support.plain_shops import create_plain_shop
 from tests.workflow_support.stepped_clock import stepped_clock
 from workers.escrow.disputes.expiry import expire_orders
 from workers.messages import ExpireOrders, ReturnDueCredits
-from workers.payment.statement_entries.commands import SplitCredit
-from workers.payout.pauses.commands import PausePayouts, ResumePayouts
 from workers.payout.refunds.return_rule import return_due_credits
 from workers.query.records.order_details import read_order_details
 from workers.query.service.payment_instructions import find_payment_instructions
 from workers.relay.reconciler import sweep
 from workers.shops.store import ensure_bank
-from workers.shops.terms.commands import UpdateShop
 
 __all__ = ["environment"]
 

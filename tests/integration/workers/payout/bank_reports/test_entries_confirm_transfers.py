@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from holdfast.office.refunds.commands import retry_refund
 from tests.integration.workers.payout.bank_reports.transfer_entries import line
 from tests.workflow_support.banks import NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
@@ -18,7 +19,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import EmittedEvent, Harness
 from workers.payout.bank_reports.handlers import collect_returns
-from workers.payout.refunds.commands import retry_refund
 
 HOUSE = "_house"
 

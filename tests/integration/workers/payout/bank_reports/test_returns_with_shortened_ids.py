@@ -2,13 +2,13 @@
 
 import pytest
 
+from holdfast.office.staff.proposal_records import read_records
 from tests.integration.command_support.command_runs import books_are_right
 from tests.integration.workers.payout.bank_reports.transfer_entries import BY_TWO, line
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import bank_credited
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.query.operators.proposal_records import read_records
 from workers.recovery.decisions import compare_transfers
 from workers.recovery.store import find_known_transfers
 

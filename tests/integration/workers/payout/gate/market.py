@@ -8,6 +8,11 @@ from pydantic import SecretStr
 from accounting.actions.fields import InputFile
 from accounting.audit.run import CHECKS
 from banks.iso20022.formats.pain001 import read_payment_file
+from holdfast.office.payouts.destination_commands import AddShopDestination
+from holdfast.office.payouts.platform_payout_commands import ApproveShopPayout, ProposeShopPayout
+from holdfast.office.sellers.password_commands import ResetPassword
+from holdfast.office.shops.terms.commands import UpdateShop
+from holdfast.office.suspense.commands import CombineCredits, ReturnCredit
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.books import balance
 from tests.workflow_support.commands import execute
@@ -24,13 +29,8 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.iso_connector import http_bank
 from workers.payment.statement_entries import handlers as payment
-from workers.payment.statement_entries.commands import CombineCredits, ReturnCredit
 from workers.payout.gate.store import find_open_transfers
-from workers.payout.identity.passwords.commands import ResetPassword
-from workers.payout.sellers.commands import AddShopDestination
 from workers.payout.transfers.platform_cover import check_after_losses
-from workers.payout.transfers.platform_payout_commands import ApproveShopPayout, ProposeShopPayout
-from workers.shops.terms.commands import UpdateShop
 
 # Each transfer is known by its amount, in the bank's files as here.
 WITHDRAWAL = 5_000

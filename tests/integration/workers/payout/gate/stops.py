@@ -7,6 +7,12 @@ from unittest.mock import patch
 import pytest
 
 from banks.iso20022.transport.folders import NothingSent
+from holdfast.office.bank.files.commands import DiscardBankFile
+from holdfast.office.payouts.commands import ApproveWithdrawal, RejectWithdrawal
+from holdfast.office.payouts.pause_commands import PausePayouts, ResumePayouts, submit_waiting
+from holdfast.office.payouts.platform_payout_commands import RejectShopPayout
+from holdfast.office.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
+from holdfast.office.sellers.verification_commands import UnverifySeller, VerifySeller
 from infra.rabbitmq.topology import PAYOUT_BANK
 from tests.integration.workers.payout.gate.market import (
     EVERYTHING,
@@ -16,14 +22,8 @@ from tests.integration.workers.payout.gate.market import (
     WITHDRAWAL,
     Market,
 )
-from workers.banking.files.commands import DiscardBankFile
 from workers.messages import SubmitCreditReturn
-from workers.payout.identity.verification.commands import UnverifySeller, VerifySeller
-from workers.payout.pauses.commands import PausePayouts, ResumePayouts, submit_waiting
 from workers.payout.pauses.store import pause_all
-from workers.payout.sellers.commands import FreezeSeller, RemoveDestination, UnfreezeSeller
-from workers.payout.transfers.platform_payout_commands import RejectShopPayout
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
 
 
 @dataclass(frozen=True)

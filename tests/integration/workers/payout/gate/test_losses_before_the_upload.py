@@ -4,6 +4,8 @@ import pytest
 
 from accounting.journal.platform_balance import find_platform_balance
 from banks.iso20022.payments.take_store import find_waiting_payments
+from holdfast.office.refunds.commands import RetryRefund
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.integration.workers.payout.gate.market import (
     EVERYTHING,
     REFUND,
@@ -25,9 +27,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.takes import switch, take
 from workers.payment.statement_entries import handlers as payment
-from workers.payout.refunds.commands import RetryRefund
 from workers.payout.transfers.store import find_shop_payouts
-from workers.shops.terms.commands import UpdateShop
 
 
 def recall(market, line, minor):

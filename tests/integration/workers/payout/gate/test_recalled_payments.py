@@ -7,14 +7,14 @@ import pytest
 
 from accounting.errors import CommandFailed
 from banks.wire import RequestRefused
+from holdfast.office.payouts.commands import ResolveWithdrawal
+from holdfast.office.payouts.pause_commands import ResumePayouts
+from holdfast.office.refunds.commands import ResolveRefund, RetryRefund
 from tests.integration.workers.payout.gate.market import EVERYTHING, REFUND, WITHDRAWAL
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.events import DESTINATION, bank_debited, debit_data, order_data
 from workers.payout.bank_reports.recalled_payments import compare_payees
 from workers.payout.ids import end_to_end_id_of, payout_id_of
-from workers.payout.pauses.commands import ResumePayouts
-from workers.payout.refunds.commands import ResolveRefund, RetryRefund
-from workers.payout.withdrawals.commands import ResolveWithdrawal
 
 ANOTHER = {"type": "iban", "iban": "DE02100500000054540402", "holder_name": "Another Seller"}
 ORDERS = ["recall first", "request first", "statement first", "submission unanswered"]

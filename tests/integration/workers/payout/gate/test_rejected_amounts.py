@@ -2,9 +2,9 @@
 
 import pytest
 
+from holdfast.office.payouts.commands import ApproveWithdrawal, RejectWithdrawal
+from holdfast.office.sellers.commands import FreezeSeller, UnfreezeSeller
 from tests.workflow_support.schedules import a_run, allow_schedules
-from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
 
 PAID = 5_00
 SMALL = 7_00

@@ -93,10 +93,10 @@ def test_stop_racing_the_upload_start_reports_that_it_is_too_late(market, name):
 @pytest.mark.parametrize(
     ("name", "at"),
     [
-        ("freeze", "workers.payout.sellers.commands.with_stop_report"),
-        ("pause", "workers.payout.pauses.commands.with_stop_report"),
+        ("freeze", "holdfast.office.sellers.commands.with_stop_report"),
+        ("pause", "holdfast.office.payouts.pause_commands.with_stop_report"),
         ("removal", "workers.payout.withdrawals.processing.end_schedules"),
-        ("reset", "workers.payout.identity.passwords.commands.with_stop_report"),
+        ("reset", "holdfast.office.sellers.password_commands.with_stop_report"),
     ],
 )
 def test_an_upload_waits_for_a_stop_that_is_about_to_commit(market, name, at):

@@ -6,14 +6,14 @@ from unittest.mock import patch
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.payouts.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
+from holdfast.office.payouts.pause_commands import ResumePayouts
+from holdfast.office.sellers.commands import UnfreezeSeller
 from tests.integration.workers.payout.gate.market import WITHDRAWAL
 from tests.integration.workers.payout.gate.stops import STOPS, commit_file, discard_file
 from tests.integration.workers.payout.identity.verification.verification_support import ago
 from tests.workflow_support.banks import NEVER_SEEN, SETTLED, ScriptedBank
 from tests.workflow_support.commands import execute
-from workers.payout.pauses.commands import ResumePayouts
-from workers.payout.sellers.commands import UnfreezeSeller
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
 from workers.payout.withdrawals.store import count_in_review
 from workers.query.records.status import find_withdrawal_statuses
 

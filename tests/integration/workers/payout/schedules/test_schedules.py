@@ -8,6 +8,12 @@ from msgspec.structs import replace
 from sqlalchemy import text
 
 from accounting.audit.run import CHECKS
+from holdfast.office.history.withdrawal_history import trace_withdrawal
+from holdfast.office.payouts.commands import RejectWithdrawal
+from holdfast.office.payouts.pause_commands import PausePayouts, ResumePayouts
+from holdfast.office.sellers.commands import freeze_seller
+from holdfast.office.sellers.password_commands import ResetPassword
+from holdfast.office.shops.terms.commands import UpdateShop
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
 from schemas.outgoing import FreezeReason
@@ -37,16 +43,10 @@ from tests.workflow_support.links import by_agent
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.ordering.handlers import record_failure
-from workers.payout.identity.passwords.commands import ResetPassword
 from workers.payout.instructions import BankStatus, TransferAnswer
-from workers.payout.pauses.commands import PausePayouts, ResumePayouts
-from workers.payout.sellers.commands import freeze_seller
-from workers.payout.withdrawals.commands import RejectWithdrawal
-from workers.query.trace.withdrawal_history import trace_withdrawal
 from workers.recovery.replay.store import ask_for_replay, find_not_taken_in, give_up_replay
 from workers.recovery.undecided_withdrawals import review_undecided
 from workers.relay.reconciler import sweep
-from workers.shops.terms.commands import UpdateShop
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 

@@ -3,6 +3,7 @@
 from typing import Any
 from unittest.mock import ANY
 
+from holdfast.office.sellers.commands import freeze_seller, unfreeze_seller
 from schemas.outgoing import FreezeReason
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
@@ -22,7 +23,6 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import EmittedEvent, Harness
 from tests.workflow_support.races import while_paused
-from workers.payout.sellers.commands import freeze_seller, unfreeze_seller
 from workers.relay.reconciler import sweep
 
 UNDER_REVIEW = ("withdrawal.pending", "under_review")

@@ -3,10 +3,10 @@
 from psycopg import sql
 
 from holdfast.gateway.answers import find_progress, sent_of
+from holdfast.office.sellers.erasure.commands import EraseSeller
 from infra.postgres.roles import role_name
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import DESTINATION, PASSWORD, WRONG_PASSWORD
-from workers.payout.erasure.commands import EraseSeller
 from workers.payout.identity.passwords.repeats import MAX_MISMATCHES
 
 CORRECTED = DESTINATION | {"iban": "GB82WEST12345698765432"}

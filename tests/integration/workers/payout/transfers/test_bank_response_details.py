@@ -10,13 +10,13 @@ from structlog.testing import capture_logs
 
 from accounting.actions.store import Action, record_actions
 from accounting.audit.run import run_audit
+from holdfast.office.refunds.commands import retry_refund
 from tests.integration.workers.escrow.disputes.dispute_support import SELLER, held_order
 from tests.workflow_support.banks import NEVER_SEEN, NO_ANSWER, PENDING, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import fresh, refund_requested
 from tests.workflow_support.harness import Harness
 from workers.payout.instructions import BankStatus, TransferAnswer
-from workers.payout.refunds.commands import retry_refund
 
 HarnessFactory = Callable[[ScriptedBank], Harness]
 REFUSED = TransferAnswer(BankStatus.REFUSED, "invalid_request", detail="HTTP 400 invalid_request holder_name")

@@ -4,6 +4,7 @@ import pytest
 
 from accounting.audit.run import run_audit
 from holdfast.cli import app as cli
+from holdfast.monitoring.gauges import read_gauges
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE, PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
@@ -29,7 +30,6 @@ from tests.workflow_support.events import (
     register_signers,
 )
 from workers.ordering.handlers import record_failure
-from workers.query.monitoring.gauges import read_gauges
 
 INSUFFICIENT_FUNDS = ("withdrawal.rejected", "insufficient_funds")
 

@@ -7,6 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.payouts.seller_payout_commands import (
+    Payee,
+    approve_seller_payout,
+    propose_seller_payout,
+)
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -16,11 +21,6 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 )
 from tests.workflow_support.events import PASSWORD
 from workers.escrow.interruptions.store import record_outage
-from workers.payout.withdrawals.seller_payout_commands import (
-    Payee,
-    approve_seller_payout,
-    propose_seller_payout,
-)
 from workers.query.sellers.seller_status import read_seller_status
 from workers.relay.api_check import ApiWatch
 

@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from accounting.journal.postings import SellerCurrency
+from holdfast.office.sellers.figures import read_seller_figures
 from tests.integration.workers.payout.withdrawals.withdrawal_support import ACCEPTED, withdrawal_answers
 from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, line
@@ -19,7 +20,6 @@ from workers.payout.withdrawals.limit_store import plan_withdrawals
 from workers.payout.withdrawals.store import find_withdrawable
 from workers.payout.withdrawals.terms import PayoutTerms
 from workers.payout.withdrawals.terms_store import find_conditions, write_terms
-from workers.query.sellers.seller_figures import read_seller_figures
 
 INSUFFICIENT = ("withdrawal.rejected", "insufficient_funds")
 

@@ -10,6 +10,11 @@ from hypothesis import strategies as st
 
 from accounting.errors import CommandFailed
 from accounting.journal.postings import SellerCurrency
+from holdfast.office.payouts.seller_payout_commands import (
+    Payee,
+    approve_seller_payout,
+    propose_seller_payout,
+)
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     money,
@@ -19,11 +24,6 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 from tests.workflow_support.events import bank_debited, debit_data, order_data, order_paid
 from tests.workflow_support.races import side_by_side
 from workers.payout.withdrawals.limit_store import plan_withdrawals
-from workers.payout.withdrawals.seller_payout_commands import (
-    Payee,
-    approve_seller_payout,
-    propose_seller_payout,
-)
 from workers.payout.withdrawals.terms import PayoutTerms, Share
 from workers.payout.withdrawals.terms_store import find_conditions, write_terms
 from workers.recovery.replay.store import find_covered, find_sellers_needing_release

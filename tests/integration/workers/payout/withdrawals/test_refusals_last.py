@@ -3,6 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from holdfast.office.payouts.commands import ApproveWithdrawal, RejectWithdrawal
+from holdfast.office.payouts.facts import read_withdrawal_facts
+from holdfast.office.payouts.pause_commands import submit_waiting
+from holdfast.office.sellers.commands import FreezeSeller, UnfreezeSeller
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -17,10 +21,6 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh
 from tests.workflow_support.races import side_by_side
 from tests.workflow_support.schedules import a_run, allow_schedules
-from workers.payout.pauses.commands import submit_waiting
-from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
-from workers.payout.withdrawals.facts import read_withdrawal_facts
 from workers.query.records.status import find_withdrawal_statuses
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")

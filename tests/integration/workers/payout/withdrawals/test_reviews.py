@@ -7,6 +7,7 @@ import pytest
 from sqlalchemy import text
 from sqlalchemy.exc import IntegrityError
 
+from holdfast.office.payouts import commands as withdrawal_operator
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
     COOLING_OFF,
@@ -24,7 +25,6 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import EmittedEvent, Harness
 from tests.workflow_support.races import met_at_a_lock
-from workers.payout.withdrawals import commands as withdrawal_operator
 from workers.payout.withdrawals.store import lock_pending
 from workers.relay.reconciler import sweep
 

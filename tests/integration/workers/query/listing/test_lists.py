@@ -9,6 +9,7 @@ import pytest
 from sqlalchemy import Engine, text
 
 from holdfast.cli.app import main
+from holdfast.office.shops.remaining_store import find_remaining
 from infra.postgres.sweep_marks import set_mark
 from ledger.waiting import OrderState, Why
 from tests.integration.command_support.rich_history import history
@@ -17,7 +18,6 @@ from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, database_eng
 from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import find_order_statuses
-from workers.shops.remaining_store import find_remaining
 
 __all__ = ["history"]
 

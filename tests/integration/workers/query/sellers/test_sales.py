@@ -10,6 +10,15 @@ from sqlalchemy import text
 from accounting.actions.fields import RawFile
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.seller_totals import SellerTotalsQuery, read_seller_totals
+from holdfast.office.books.journal import report_journal
+from holdfast.office.cards.commands import ResolveLine
+from holdfast.office.cards.loss_commands import DismissLoss
+from holdfast.office.payouts.pause_commands import PausePayouts
+from holdfast.office.refunds.card_commands import CancelRefund
+from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.sellers.credit_commands import CreditSeller
+from holdfast.office.shops.carry_over.commands import CarryOverBalances
+from holdfast.office.suspense.commands import CombineCredits, UndoMatch
 from infra.postgres.roles import role_name
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.banks import SETTLED, ScriptedBank
@@ -17,14 +26,6 @@ from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import fresh, refund_requested
 from tests.workflow_support.shop_books import assert_books_agree, read_events
 from tests.workflow_support.shops import HandlerShop
-from workers.escrow.card_orders.commands import CancelRefund, DismissLoss
-from workers.escrow.carry_over.commands import CarryOverBalances
-from workers.escrow.clawbacks.commands import AddClawback
-from workers.escrow.credits.commands import CreditSeller
-from workers.payment.settlements.commands import ResolveLine
-from workers.payment.statement_entries.commands import CombineCredits, UndoMatch
-from workers.payout.pauses.commands import PausePayouts
-from workers.query.finance.books import report_journal
 from workers.query.sellers.seller_profile import read_statement_page
 from workers.query.service.decisions import write_cursor
 from workers.query.service.snapshots import Snapshots

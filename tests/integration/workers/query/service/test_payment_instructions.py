@@ -9,6 +9,7 @@ from accounting.errors import CommandFailed
 from banks.iso20022.profile import read_profile
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
+from holdfast.office.bank.accounts.commands import AddBankAccount, ChooseReceivingAccount, EndBankAccount
 from holdfast_client import creditor_reference
 from infra.postgres.roles import role_name
 from tests.integration.workers.query.query_support import query_tools, send_query
@@ -26,7 +27,6 @@ from tests.workflow_support.events import (
 from tests.workflow_support.iso_connector import PROFILE, Bank
 from tests.workflow_support.iso_files import OURS
 from tests.workflow_support.statement_files import entry, statement, tx
-from workers.banking.accounts.commands import AddBankAccount, ChooseReceivingAccount, EndBankAccount
 from workers.query.service.payment_instructions import find_payment_instructions
 from workers.query.service.snapshots import Snapshots
 

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 from sqlalchemy import event
 
+from holdfast.office.sellers.commands import FreezeSeller
 from infra.messaging.outbox import delete_old_answers
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.child_processes import wait_until
@@ -23,7 +24,6 @@ from tests.workflow_support.events import (
     order_paid,
 )
 from tests.workflow_support.harness import Harness
-from workers.payout.sellers.commands import FreezeSeller
 from workers.query.service import store
 from workers.query.service.handlers import answer_questions
 

@@ -5,6 +5,8 @@ from contextlib import nullcontext
 import pytest
 from sqlalchemy import text
 
+from holdfast.office.payouts.commands import ResolveWithdrawal
+from holdfast.office.payouts.pause_commands import ResumePayouts
 from schemas.inbound import INBOUND
 from schemas.reasons import Reason
 from tests.integration.workers.payout.identity.passwords.replay_steps import in_doubt, poll, replaying, scan
@@ -26,8 +28,6 @@ from workers.ordering.replay_store import find_all_processed_until
 from workers.payout.bank_reports.recalled_payments import compare_payees
 from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.instructions import BankStatus, TransferAnswer
-from workers.payout.pauses.commands import ResumePayouts
-from workers.payout.withdrawals.commands import ResolveWithdrawal
 from workers.recovery.replay.decisions import ReplayVerification
 from workers.recovery.replay.finding_store import find_open_findings, record_verification
 from workers.recovery.replay.remedies import NOT_VERIFIED, REMEDIES, to_decision

@@ -63,7 +63,7 @@ def test_the_csv_file_has_a_column_for_each_field():
 
 @pytest.mark.parametrize("figure", BREAKDOWN)
 def test_console_and_seller_page_templates_mention_each_amount_of_a_statement_entry(figure):
-    console = (CHECKOUT / "holdfast/console/templates/statement.html").read_text()
+    console = (CHECKOUT / "holdfast/office/sellers/templates/statement.html").read_text()
     assert re.search(rf'"{figure.capitalize()}#".*for name in \([^)]*"{figure}"', console, re.DOTALL)
     assert (
         f't("statement.{figure}"' in (CHECKOUT / "holdfast/sellers/static/screens/statement.js").read_text()

@@ -2,13 +2,13 @@
 
 from types import SimpleNamespace
 
+from holdfast.office.sellers.password_commands import ResetPassword
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.integration.holdfast.sellers.market import Bank, Market
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.schedules import allow_schedules
-from workers.payout.identity.passwords.commands import ResetPassword
-from workers.shops.terms.commands import UpdateShop
 
 NEW = "an entirely new one"
 THIEF = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Ada Seller"}

@@ -3,6 +3,7 @@
 import base64
 
 from accounting.journal.safeguard_log import find_violations
+from holdfast.office.sellers.erasure.commands import EraseSeller
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import reencrypt
@@ -10,7 +11,6 @@ from tests.integration.workers.payout.identity.passkeys.guarded_seller import NE
 from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.passkeys import Device
-from workers.payout.erasure.commands import EraseSeller
 
 COLUMNS = ("passkey_id", "passkey_host", "passkey_encrypted", "passkey_set_at")
 

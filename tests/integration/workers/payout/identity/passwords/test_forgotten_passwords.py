@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.sellers.password_commands import ResetPassword
 from tests.integration.command_support.command_runs import Holdfast, Ran
 from tests.integration.conftest import harness, platform
 from tests.workflow_support.commands import execute
@@ -12,7 +13,6 @@ from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, SellersPlatf
 from tests.workflow_support.harness import DAY_SECONDS, EmittedEvent, Harness, command_of
 from tests.workflow_support.races import side_by_side
 from workers.payout.identity.passwords import handlers as password_handlers
-from workers.payout.identity.passwords.commands import ResetPassword
 
 # Overrides this pool's fixtures, whose bank settles nothing.
 __all__ = ["harness", "platform"]

@@ -3,15 +3,15 @@
 import pytest
 
 from accounting.errors import CommandFailed
+from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.payouts.commands import ApproveWithdrawal
+from holdfast.office.sellers.password_commands import ResetPassword
 from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh
 from tests.workflow_support.schedules import a_run
 from workers.payout.identity.passwords import decisions
-from workers.payout.identity.passwords.commands import ResetPassword
-from workers.payout.withdrawals.commands import ApproveWithdrawal
-from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
 NEW = "an entirely new one"
 CHECK = "video call, ticket 7"

@@ -8,6 +8,14 @@ from msgspec import structs
 
 from accounting.errors import CommandFailed, NotYet
 from banks.iso20022.payments import store as connector
+from holdfast.office.payouts.commands import ApproveWithdrawal, RejectWithdrawal
+from holdfast.office.payouts.seller_payout_commands import (
+    ApproveSellerPayout,
+    ProposeSellerPayout,
+    RejectSellerPayout,
+)
+from holdfast.office.sellers.commands import FreezeSeller, UnfreezeSeller
+from holdfast.office.sellers.verification_commands import VerifySeller
 from tests.integration.workers.payout.identity.verification.verification_support import (
     NOT_VERIFIED,
     UNDER_REVIEW,
@@ -32,14 +40,6 @@ from tests.workflow_support.events import DESTINATION, WRONG_PASSWORD, fresh
 from tests.workflow_support.races import while_paused
 from workers.ordering.handlers import record_failure
 from workers.ordering.store import delete_processed_events
-from workers.payout.identity.verification.commands import VerifySeller
-from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
-from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
-from workers.payout.withdrawals.seller_payout_commands import (
-    ApproveSellerPayout,
-    ProposeSellerPayout,
-    RejectSellerPayout,
-)
 from workers.query.records.status import find_withdrawal_statuses
 from workers.relay.store import find_stuck_transfers
 

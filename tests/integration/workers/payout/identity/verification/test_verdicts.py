@@ -10,6 +10,7 @@ from msgspec import structs
 
 from accounting.audit.invariants.verification import was_verified_sql
 from accounting.errors import CommandFailed
+from holdfast.office.sellers.verification_commands import UnverifySeller, VerifySeller
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import ENCRYPTED, reencrypt
@@ -23,7 +24,6 @@ from tests.integration.workers.payout.identity.verification.verification_support
 )
 from tests.workflow_support.events import an_event, fresh
 from tests.workflow_support.harness import ENCRYPTION_KEY
-from workers.payout.identity.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.identity.verification.names import decrypt_name
 from workers.payout.identity.verification.store import find_verifications, list_verdicts
 

@@ -5,10 +5,10 @@ from datetime import UTC, datetime, timedelta
 from pydantic import SecretStr
 
 from accounting.audit.run import CHECKS
+from holdfast.office.shops.terms.commands import UpdateShop
 from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from workers.payout.identity.verification.store import find_verification
-from workers.shops.terms.commands import UpdateShop
 
 NOT_VERIFIED = ("withdrawal.rejected", "not_verified")
 UNDER_REVIEW = ("withdrawal.pending", "under_review")

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
+from holdfast.office.payouts.batches.decisions import find_reasons
 from tests.unit.workers.payout.withdrawals.review_facts import NOW, WITHOUT_WARNINGS
-from workers.payout.withdrawals.batches.decisions import find_reasons
 from workers.payout.withdrawals.decisions import Limits, Usage
 from workers.payout.withdrawals.reviews.decisions import (
     AccountChecks,

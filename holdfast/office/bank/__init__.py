@@ -1,0 +1,1 @@
+"""Banks: their accounts, and the payment files and statements that operators handle."""

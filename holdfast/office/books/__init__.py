@@ -1,0 +1,1 @@
+"""What accountants and auditors read: reports, reconciliation, safeguarding and the audit."""

@@ -1,0 +1,1 @@
+"""Card providers, their settlements, and the losses of card orders."""

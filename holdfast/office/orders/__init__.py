@@ -1,0 +1,1 @@
+"""Orders: their lists, cancellation, deliveries and postponements, and pauses of their release."""

@@ -1,0 +1,46 @@
+"""`holdfast releases`: pause and resume the release of holds."""
+
+import typer
+
+from accounting.actions.policy import Resource
+from holdfast.cli.options import JsonOption
+from holdfast.cli.output import print_json, print_line, print_table
+from holdfast.cli.running import add_command
+from holdfast.environment import Environment
+from holdfast.office.orders.release_commands import EVERY_SHOP, PauseReleases, ResumeReleases
+from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
+
+app = typer.Typer(help="Pause and resume the release of holds.", no_args_is_help=True)
+
+add_command(app, "pause", PauseReleases)
+add_command(app, "resume", ResumeReleases)
+
+
+@app.command("status")
+def status(*, json: JsonOption = False) -> None:
+    """Show the pauses and outages that delay releases now, and until when."""
+    with Environment(Resource.DATABASE).reading() as connection:
+        interruptions = find_interruptions(connection)
+        delay = find_outage_delay(connection)
+    if json:
+        print_json(interruptions)
+    elif not interruptions:
+        print_line("no pause or outage delays releases")
+    else:
+        print_table(
+            ("cause", "shop", "since (UTC)", "ended (UTC)", "releases wait until (UTC)", "by", "why"),
+            [
+                (
+                    interruption["cause"],
+                    interruption["shop"] or EVERY_SHOP,
+                    interruption["started_at"],
+                    interruption["ended_at"],
+                    interruption["waits_until"],
+                    interruption["paused_by"],
+                    interruption["reason"],
+                )
+                for interruption in interruptions
+            ],
+        )
+        if delay:
+            print_line(str(delay))

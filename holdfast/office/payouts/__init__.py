@@ -1,0 +1,1 @@
+"""Withdrawals and other payouts: reviews, limits, pauses, and transfers of unknown outcome."""

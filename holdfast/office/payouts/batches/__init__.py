@@ -1,0 +1,1 @@
+"""Approval of many withdrawals at once."""

@@ -1,0 +1,1 @@
+"""Sellers: their balances, accounts, credentials, verification, debts and personal data."""

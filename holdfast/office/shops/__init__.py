@@ -1,0 +1,1 @@
+"""Shops: their terms, keys, collection accounts, webhooks and closure."""

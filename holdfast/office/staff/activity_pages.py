@@ -1,0 +1,27 @@
+"""The console's activity page: the log of operators' actions, and the last audit."""
+
+from typing import Final
+
+from starlette.responses import Response
+
+from holdfast.console.changes import describe_action
+from holdfast.console.web import Visit, page
+from holdfast.office.action_log import find_actions, read_audits
+
+
+def show_activity(visit: Visit) -> Response:
+    operator, subject = (visit.query.get(name, "").strip() or None for name in ("operator", "subject"))
+    with visit.reading() as connection:
+        actions = find_actions(connection, operator=operator, subject=subject, after=visit.query.get("after"))
+        audits = read_audits(connection)
+    return visit.render(
+        "activity",
+        actions=actions,
+        audits=audits,
+        operator=operator,
+        subject=subject,
+        describe=describe_action,
+    )
+
+
+ROUTES: Final = (page("/activity", show_activity),)

@@ -1,0 +1,1 @@
+"""Bank credits and debits that match no order or transfer."""

@@ -1,1 +1,0 @@
-"""Republishing the events that a shop was sent."""

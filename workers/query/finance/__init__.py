@@ -1,1 +1,0 @@
-"""What accountants read: the journal, trial balances, reports and the close of a day."""

@@ -1,1 +1,0 @@
-"""What operators work from: the to-do list, proposals and the figures beside forms."""
