@@ -26,8 +26,8 @@ _PASSWORD = "a seller's pass phrase"  # noqa: S105 - of invented sellers
 _DESTINATION = (("type", "iban"), ("iban", "DE89370400440532013000"), ("holder_name", "A Seller"))
 _WITHDRAWALS_PER_SELLER = 3
 _HASHES = 20
-# A new installation's sessions have yet to prepare the statements that they repeat.
-_SETTLE_SECONDS = 30
+# PostgreSQL keeps a statement's plan from its seventh run, and the exporter repeats its own every 15 seconds.
+_SETTLE_SECONDS = 110
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,8 @@ from infra.observability.health import Check, serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
 from infra.postgres.engine import create_database_engine
-from infra.postgres.revisions import exclusion_problem, too_old_problem
+from infra.postgres.polling import poll
+from infra.postgres.revisions import lasting_problem
 from infra.settings import Settings, SettingsError
 from infra.startup import WrongDeployment
 from infra.stop_signals import exiting_if_stopped, on_stop_signal
@@ -71,9 +72,8 @@ class Runner:
         def watch() -> None:
             while not self.stopping.wait(_EXCLUSION_SECONDS):
                 # Any other problem may pass, and exit code 2 would prevent a restart.
-                with suppress(SQLAlchemyError), engine.connect() as connection:
-                    connection.execution_options(isolation_level="AUTOCOMMIT")
-                    self.exclusion = exclusion_problem(connection) or too_old_problem(connection)
+                with suppress(SQLAlchemyError):
+                    self.exclusion = poll(engine, lasting_problem)
                 if self.exclusion is not None:
                     self._stop()
 

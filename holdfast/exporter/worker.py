@@ -17,6 +17,7 @@ from holdfast.exporter.todo import REQUIRED_PROCESSES, read_todo_gauges
 from holdfast.monitoring.gauges import read_gauges
 from holdfast.office.overview.tasks import Overdue
 from infra.outages import Outage, cause_of
+from infra.postgres.prepared_statements import keep_prepared_statements
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary
 from infra.postgres.refusals import configuration_error
 from infra.runner import Runner, run_process
@@ -57,7 +58,9 @@ def _run(runner: Runner) -> None:
 
     log.info("exporter_listening", port=runner.serve_health(settings, live=overdue, ready=ready, always=True))
     runner.drain_on_signal()
-    _read_on(runner, runner.open_database(settings), snapshot, settings)
+    engine = runner.open_database(settings)
+    keep_prepared_statements(engine)
+    _read_on(runner, engine, snapshot, settings)
 
 
 def _read_on(runner: Runner, engine: Engine, snapshot: Snapshot, settings: Settings) -> None:

@@ -1,11 +1,14 @@
 """Probes whether a database accepts writes by writing a row with the caller's own rights."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Engine, text
 
 from infra.postgres.client_deadlines import PING_SECONDS, BoundedConnection
 from infra.postgres.connection_parameters import parameters_of
+from infra.postgres.polling import begin_with
 
 # Larger than a row and incompressible: the write needs new pages, as a unit of work does, so a full disk is
 # detected.
@@ -18,26 +21,30 @@ class ReadOnlyServer(Exception):
     """The server is read-only, and the URL did not ask for a read-only server."""
 
 
-def must_take_writes(connection: Connection, *, needs_room: bool = True) -> None:
-    """Check that the database accepts writes, by inserting an outbox row; the caller must roll back.
+@contextmanager
+def probe_writes(engine: Engine, *, needs_room: bool = True) -> Iterator[Connection]:
+    """Check that the database accepts writes, by inserting an outbox row; yield, and then roll back.
 
     Without `needs_room` the row is small: it detects a read-only server, but not always a full disk.
 
     Raises:
         SQLAlchemyError: it can't be written.
     """
-    driver = connection.connection.driver_connection
-    if isinstance(driver, BoundedConnection):
-        # A probe must fail fast. The next use of the session sets its own deadline.
-        driver.answer_seconds = PING_SECONDS
-    connection.execute(text(f"SET LOCAL statement_timeout = {_STATEMENT_MS}"))
-    connection.execute(
-        text("""
-            INSERT INTO outbox (queue, command, arguments, next_attempt_at)
-            VALUES ('probe', 'probe', CAST(:room AS json), 'infinity')
-        """),
-        {"room": f'"{os.urandom(_PROBE_BYTES // 2 if needs_room else 0).hex()}"'},
-    )
+    time_limit = f"SELECT set_config('statement_timeout', '{_STATEMENT_MS}', true)"
+    with begin_with(engine, time_limit) as (connection, _):
+        driver = connection.connection.driver_connection
+        if isinstance(driver, BoundedConnection):
+            # A probe must fail fast. The next use of the session sets its own deadline.
+            driver.answer_seconds = PING_SECONDS
+        connection.execute(
+            text("""
+                INSERT INTO outbox (queue, command, arguments, next_attempt_at)
+                VALUES ('probe', 'probe', CAST(:room AS json), 'infinity')
+            """),
+            {"room": f'"{os.urandom(_PROBE_BYTES // 2 if needs_room else 0).hex()}"'},
+        )
+        yield connection
+        connection.rollback()
 
 
 def must_be_the_primary(connection: Connection) -> None:

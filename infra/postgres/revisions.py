@@ -26,6 +26,18 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 PREVIOUS_RELEASE: Final = "0.13.0"
 PREVIOUS_REVISION: Final = "0166"
 
+# The database's revision, and the oldest that its code must know. That is empty if any code is admitted, as
+# in the first schemas, which have no such column. It is null in a new database, which has no such row.
+_REVISIONS: Final = text("""
+    SELECT coalesce((SELECT version_num FROM alembic_version), ''),
+           (SELECT coalesce(to_jsonb(d) ->> 'oldest_code', '') FROM deployment AS d)
+""")
+_TOO_OLD: Final = (
+    f"this database was never finalized by release {PREVIOUS_RELEASE} or a later one: let the work queues"
+    " drain, stop every process, and run `holdfast migrate --finalize` as its owner (see"
+    " docs/operate/upgrade.md)"
+)
+
 
 class Script(NamedTuple):
     """One migration, as its file's name describes it."""
@@ -169,19 +181,28 @@ def schema_problem(connection: Connection) -> str | None:
     A newer schema is compatible as long as it has only expanded; rolling upgrades rely on that. A contract
     migration records the oldest code that it still supports.
     """
-    current = current_revision(connection)
+    current, oldest_code = _read_revisions(connection)
     if current and schema_of(connection) != PUBLIC_SCHEMA and (renamed := misplaced_schema(connection)):
         return renamed
     known = [script.revision for script in _scripts()]
     if current in known:
-        if problem := too_old_problem(connection):
-            return problem
+        if _is_too_old(oldest_code):
+            return _TOO_OLD
         if known.index(current) >= known.index(needed_revision()):
             return None
         return f"the database is at {current}, this code needs {needed_revision()}: run `holdfast migrate`"
     if not current:
         return misplaced_schema(connection) or _missing_schema(connection)
-    return exclusion_problem(connection)
+    return _describe_exclusion(current, oldest_code)
+
+
+def _read_revisions(connection: Connection) -> tuple[str, str | None]:
+    """Return the values of `_REVISIONS` for a database that may have any schema, or none."""
+    has_tables = text("SELECT num_nulls(to_regclass('alembic_version'), to_regclass('deployment')) = 0")
+    if not connection.scalar(has_tables):
+        return current_revision(connection), None
+    current, oldest_code = connection.execute(_REVISIONS).one()
+    return current, oldest_code
 
 
 def admits_code_before(connection: Connection, revision: str) -> bool:
@@ -193,15 +214,14 @@ def admits_code_before(connection: Connection, revision: str) -> bool:
     return bool(connection.scalar(query, {"revision": revision}))
 
 
+def _is_too_old(oldest_code: str | None) -> bool:
+    return oldest_code is not None and oldest_code < PREVIOUS_REVISION
+
+
 def too_old_problem(connection: Connection) -> str | None:
     """Return an error message if the database still admits code from before the previous release."""
-    if not admits_code_before(connection, PREVIOUS_REVISION):
-        return None
-    return (
-        f"this database was never finalized by release {PREVIOUS_RELEASE} or a later one: let the work queues"
-        " drain, stop every process, and run `holdfast migrate --finalize` as its owner (see"
-        " docs/operate/upgrade.md)"
-    )
+    _, oldest_code = _read_revisions(connection)
+    return _TOO_OLD if _is_too_old(oldest_code) else None
 
 
 def find_oldest_code(connection: Connection) -> str | None:
@@ -211,12 +231,23 @@ def find_oldest_code(connection: Connection) -> str | None:
 
 def exclusion_problem(connection: Connection) -> str | None:
     """Return an error message if a newer release has locked this code out; waiting never cures that."""
+    return _describe_exclusion(*_read_revisions(connection))
+
+
+def lasting_problem(connection: Connection) -> str | None:
+    """
+    Return `too_old_problem` or `exclusion_problem` in one statement, for a running process.
+
+    Raises:
+        SQLAlchemyError: also if Holdfast's tables are missing.
+    """
+    current, oldest_code = connection.execute(_REVISIONS).one()
+    return _TOO_OLD if _is_too_old(oldest_code) else _describe_exclusion(current, oldest_code)
+
+
+def _describe_exclusion(current: str, oldest_code: str | None) -> str | None:
     known = {script.revision for script in _scripts()}
-    oldest_code = find_oldest_code(connection)
-    if oldest_code is None or oldest_code in known:
-        return None
-    current = current_revision(connection)
-    if not current or current in known:
+    if not oldest_code or oldest_code in known or not current or current in known:
         return None
     return (
         f"the database is at revision {current} and needs code that knows {oldest_code}; this code knows"

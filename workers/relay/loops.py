@@ -70,6 +70,9 @@ _TIDY_ROWS = 10_000
 # Long enough to find out that something was discarded by mistake.
 _DISCARDED_DAYS = 30
 _REPORT_SECONDS = 60.0
+# How often the overdue scan also runs its parts without open rows. That shows a missing privilege before it
+# is needed, and limits the delay if a part's condition overlooks a row.
+_FULL_SCAN_SECONDS = 300.0
 _REPLAY_SECONDS = 2.0
 _DAYS_SECONDS = 30.0
 # A poll may wait for a thread, query the bank, and submit again.
@@ -126,7 +129,7 @@ def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threadin
         _plan_api_check(process),
         Loop("seal", seal, _SEAL_SECONDS),
         Loop("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
-        Loop("sweep", partial(scan, process, depth, meter), settings.sweep_seconds),
+        Loop("sweep", OverdueScan(process, depth, meter).run_once, settings.sweep_seconds),
         Loop("backlog", meter.run_once, backlog_meter.PAUSE_SECONDS),
         Loop("returns", returns, settings.bank_poll_seconds),
         Loop("report", report, _REPORT_SECONDS),
@@ -169,25 +172,39 @@ def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[t
     ]
 
 
-def scan(process: WorkerProcess, depth: QueueDepth, meter: backlog_meter.BacklogMeter) -> bool:
-    """Run one round of the overdue scan, and pass its look at the broker on to the meter."""
-    settings = process.settings
-    # Before the transaction: a broker that hangs must not keep one open.
-    depth_of = depth.of_all([*RECONCILED_QUEUES, *RETAINED_QUEUES])
-    meter.note(depth_of)
-    try:
-        sweep(
-            process.transactions,
-            grace_seconds=settings.sweep_grace_seconds,
-            queue_depth=depth_of,
-            bank_seconds=_BANK_CALLS_A_POLL * settings.bank_timeout_seconds,
-        )
-    except Exception as error:
-        if not is_unavailable(error):
-            _resend_lost_events(process, depth)
-        raise
-    _resend_lost_events(process, depth)
-    return False
+class OverdueScan:
+    """One relay's loop over the overdue scan."""
+
+    def __init__(self, process: WorkerProcess, depth: QueueDepth, meter: backlog_meter.BacklogMeter) -> None:
+        self._process = process
+        self._depth = depth
+        self._meter = meter
+        self._full_scan_at = -math.inf
+
+    def run_once(self) -> bool:
+        """Run one round, and pass its look at the broker on to the meter."""
+        process = self._process
+        settings = process.settings
+        # Before the transaction: a broker that hangs must not keep one open.
+        depth_of = self._depth.of_all([*RECONCILED_QUEUES, *RETAINED_QUEUES])
+        self._meter.note(depth_of)
+        is_full = time.monotonic() >= self._full_scan_at
+        try:
+            sweep(
+                process.transactions,
+                grace_seconds=settings.sweep_grace_seconds,
+                queue_depth=depth_of,
+                bank_seconds=_BANK_CALLS_A_POLL * settings.bank_timeout_seconds,
+                is_full=is_full,
+            )
+        except Exception as error:
+            if not is_unavailable(error):
+                _resend_lost_events(process, self._depth)
+            raise
+        if is_full:
+            self._full_scan_at = time.monotonic() + _FULL_SCAN_SECONDS
+        _resend_lost_events(process, self._depth)
+        return False
 
 
 def _resend_lost_events(process: WorkerProcess, depth: QueueDepth) -> None:

@@ -71,6 +71,7 @@ from workers.payout.transfers.instruction_store import InstructionTable, take_re
 from workers.payout.transfers.platform_cover import check_after_losses
 from workers.payout.transfers.store import TRANSFERS
 from workers.payout.withdrawals.store import count_in_review
+from workers.relay import open_work_store as open_work
 from workers.relay import store
 from workers.relay.deposits import request_deposits
 from workers.relay.standing_rules import apply_standing_rules
@@ -104,31 +105,38 @@ class Round:
 @dataclass(frozen=True, slots=True)
 class ScanPart:
     """
-    A part of the scan. It runs while `queue` is empty; what it returns is counted as `counts`.
+    A part of the scan. It runs while `queue` is empty and the SQL condition `needs` holds.
 
-    That is logged as stuck work, unless `is_under_way` finds that workers may only be late with it. It is
-    asked after the commit, so that it cannot delay the work.
+    What it returns is counted as `counts`, and logged as stuck work, unless `is_under_way` finds that
+    workers may only be late with it. That is asked after the commit, so that it cannot delay the work.
     """
 
     name: str
     queue: str | None
+    needs: str
     run: Callable[[UnitOfWork, Round], int | None]
     counts: str | None = None
     is_under_way: Callable[[Connection, Round, datetime], bool] | None = None
 
 
 def sweep(
-    transactions: Transactions, *, grace_seconds: float, queue_depth: QueueDepth, bank_seconds: float = 60.0
+    transactions: Transactions,
+    *,
+    grace_seconds: float,
+    queue_depth: QueueDepth,
+    bank_seconds: float = 60.0,
+    is_full: bool = False,
 ) -> dict[str, int]:
     """
     Resume work that is overdue by more than the grace period; return the count of each kind.
 
-    A status poll gets `bank_seconds` more, for the bank's answer to the previous one.
+    A status poll gets `bank_seconds` more, for the bank's answer to the previous one. Unless the round
+    `is_full`, it skips the jobs that have no open rows.
 
     The jobs share one transaction, which keeps an idle round cheap. If it fails, each job runs in its own,
     and the first error is raised after the others have committed.
     """
-    run = partial(_run_jobs, transactions, grace_seconds, bank_seconds, queue_depth)
+    run = partial(_run_jobs, transactions, grace_seconds, bank_seconds, queue_depth, is_full=is_full)
     try:
         return run(JOBS)
     except Exception as shared_error:
@@ -151,6 +159,7 @@ def _run_jobs(
     queue_depth: QueueDepth,
     jobs: Sequence[ScanPart],
     *,
+    is_full: bool,
     wait: bool = False,
 ) -> dict[str, int]:
     found: dict[str, int] = {}
@@ -162,9 +171,11 @@ def _run_jobs(
             return {}
         is_empty = {queue: _is_empty(work, queue, queue_depth) for queue in RECONCILED_QUEUES}
         scan = Round(grace_seconds, bank_seconds, is_empty)
+        needs = [job.needs for job in jobs]
+        met = set(needs) if is_full else open_work.find_open_work(work.connection, needs)
         for job in jobs:
             if job.queue is None or is_empty[job.queue]:
-                count = job.run(work, scan) or 0
+                count = (job.run(work, scan) or 0) if job.needs in met else 0
                 if job.counts is not None:
                     found[job.counts] = found.get(job.counts, 0) + count
     for what, count in found.items():
@@ -436,30 +447,50 @@ def _close_statements(work: UnitOfWork, _scan: Round) -> None:
 
 
 JOBS: Final = (
-    ScanPart("payments", ESCROW_HOLD, _resume_payments, "unheld_payments"),
-    ScanPart("holds", ESCROW_RELEASE, _resume_holds, "overdue_holds", is_under_way=_are_releases_under_way),
-    ScanPart("holds_within_limit", ESCROW_RELEASE, _resume_holds_within_limit),
-    ScanPart("holds_awaiting_fee", ESCROW_RELEASE, _resume_holds_awaiting_fee),
-    ScanPart("clawbacks", ESCROW_RELEASE, _resume_clawbacks, "unsettled_claims"),
-    ScanPart("card_orders", ESCROW_RELEASE, _resume_card_orders),
-    ScanPart("card_cases", ESCROW_RELEASE, _resume_cases),
-    ScanPart("credits", PAYMENT_MATCH, _resume_credits, "matchable_credits"),
-    ScanPart("shortages", PAYMENT_MATCH, _resume_shortages),
-    ScanPart("settlements", PAYMENT_MATCH, _resume_settlements),
-    ScanPart("deposits", PAYMENT_MATCH, lambda work, _: request_deposits(work)),
-    ScanPart("password_attempts", PAYOUT_PASSWORD, _resume_attempts, "resting_attempts"),
-    ScanPart("transfers", PAYOUT_BANK, _resume_transfers, "resting_transfers"),
-    ScanPart("shop_payouts", PAYOUT_BANK, lambda work, _: check_after_losses(work)),
-    ScanPart("withdrawals", PAYOUT_BANK, _resume_cooled_off, "cooled_off_withdrawals"),
-    ScanPart("scheduled_payouts", PAYOUT_BANK, _resume_runs, "undecided_runs"),
-    ScanPart("refunds", PAYOUT_BANK, _resume_refunds, "resting_refunds"),
-    ScanPart("credit_returns", PAYOUT_BANK, _resume_returns, "resting_refunds"),
-    ScanPart("statement_entries", PAYOUT_BANK, _resume_lines, "unjudged_lines"),
-    ScanPart("resolved_transfers", PAYOUT_BANK, _ask_about_ended),
-    ScanPart("repeated_requests", None, _answer_again),
-    ScanPart("deliveries", None, _report_overdue_deliveries),
-    ScanPart("statements", None, _close_statements),
-    ScanPart("standing_rules", None, lambda work, scan: apply_standing_rules(work, scan.is_empty)),
+    ScanPart("payments", ESCROW_HOLD, open_work.UNCHECKED_PAYMENTS, _resume_payments, "unheld_payments"),
+    ScanPart(
+        "holds",
+        ESCROW_RELEASE,
+        open_work.DUE_HOLDS,
+        _resume_holds,
+        "overdue_holds",
+        is_under_way=_are_releases_under_way,
+    ),
+    ScanPart("holds_within_limit", ESCROW_RELEASE, open_work.HOLDS_OVER_LIMIT, _resume_holds_within_limit),
+    ScanPart("holds_awaiting_fee", ESCROW_RELEASE, open_work.OPEN_LINES, _resume_holds_awaiting_fee),
+    ScanPart("clawbacks", ESCROW_RELEASE, open_work.CHARGEBACKS, _resume_clawbacks, "unsettled_claims"),
+    ScanPart("card_orders", ESCROW_RELEASE, open_work.LOSSES_OR_REFUNDS, _resume_card_orders),
+    ScanPart("card_cases", ESCROW_RELEASE, open_work.OPEN_CARD_CASES, _resume_cases),
+    ScanPart("credits", PAYMENT_MATCH, open_work.CREDITS_OR_REVERSALS, _resume_credits, "matchable_credits"),
+    ScanPart("shortages", PAYMENT_MATCH, open_work.OPEN_REFUNDS, _resume_shortages),
+    ScanPart("settlements", PAYMENT_MATCH, open_work.OPEN_SETTLEMENTS, _resume_settlements),
+    ScanPart("deposits", PAYMENT_MATCH, open_work.POSSIBLE_DEPOSITS, lambda work, _: request_deposits(work)),
+    ScanPart(
+        "password_attempts", PAYOUT_PASSWORD, open_work.OPEN_ATTEMPTS, _resume_attempts, "resting_attempts"
+    ),
+    ScanPart("transfers", PAYOUT_BANK, open_work.OPEN_TRANSFERS, _resume_transfers, "resting_transfers"),
+    ScanPart("shop_payouts", PAYOUT_BANK, open_work.OPEN_TRANSFERS, lambda work, _: check_after_losses(work)),
+    ScanPart(
+        "withdrawals",
+        PAYOUT_BANK,
+        open_work.PENDING_WITHDRAWALS,
+        _resume_cooled_off,
+        "cooled_off_withdrawals",
+    ),
+    ScanPart("scheduled_payouts", PAYOUT_BANK, open_work.UNDECIDED_RUNS, _resume_runs, "undecided_runs"),
+    ScanPart("refunds", PAYOUT_BANK, open_work.OPEN_REFUNDS, _resume_refunds, "resting_refunds"),
+    ScanPart("credit_returns", PAYOUT_BANK, open_work.OPEN_RETURNS, _resume_returns, "resting_refunds"),
+    ScanPart("statement_entries", PAYOUT_BANK, open_work.UNMATCHED_ENTRIES, _resume_lines, "unjudged_lines"),
+    ScanPart("resolved_transfers", PAYOUT_BANK, open_work.RESOLVED_TRANSFERS, _ask_about_ended),
+    ScanPart("repeated_requests", None, open_work.REPEATED_REQUESTS, _answer_again),
+    ScanPart("deliveries", None, open_work.UNDELIVERED_HOLDS, _report_overdue_deliveries),
+    ScanPart("statements", None, open_work.OPEN_STATEMENTS, _close_statements),
+    ScanPart(
+        "standing_rules",
+        None,
+        open_work.UNPAID_ORDERS_OR_CREDITS,
+        lambda work, scan: apply_standing_rules(work, scan.is_empty),
+    ),
 )
 
 begin_at_zero(SWEPT, [job.counts for job in JOBS if job.counts])

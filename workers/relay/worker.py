@@ -35,4 +35,4 @@ def declare_actors(process: WorkerProcess) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(run_worker("relay", declare_actors, loops=build_loops))
+    sys.exit(run_worker("relay", declare_actors, loops=build_loops, probes_disk=True))

@@ -10,8 +10,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.outages import Outage, cause_of
 from infra.postgres.client_deadlines import most_overdue_seconds
 from infra.postgres.clock import DatabaseClock
-from infra.postgres.probe import must_take_writes
-from infra.postgres.revisions import schema_problem
+from infra.postgres.probe import probe_writes
 from infra.postgres.rollup_horizon import foreign_ledger_problem
 from infra.rabbitmq.availability import Availability
 from workers.runtime.failures import OUTAGES, classify_failure, describe_failure
@@ -30,15 +29,24 @@ class DatabaseWatch:
     """
     Tracks whether the database accepts writes, and suspends the process while it does not.
 
-    Callers get the last result and never block.
+    Callers get the last result and never block. Only a watch that `probes_disk` finds a full disk before the
+    process has work that fails.
     """
 
-    def __init__(self, engine: Engine, availability: Availability, stopping: threading.Event) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        availability: Availability,
+        stopping: threading.Event,
+        *,
+        probes_disk: bool = False,
+    ) -> None:
         self._engine = engine
         self._availability = availability
         self._stopping = stopping
         self._problem: str | None = None
         self._outage = Outage("database")
+        self._probes_disk = probes_disk
         self._answered_at = self._ask_for_room_at = time.monotonic()
 
     @property
@@ -66,16 +74,14 @@ class DatabaseWatch:
     def _ask(self) -> str | None:
         """Check that the database is usable and accepts writes; return the cause of an outage, or None."""
         cause = problem = None
-        needs_room = not self._availability.open or time.monotonic() >= self._ask_for_room_at
+        is_room_due = self._probes_disk and time.monotonic() >= self._ask_for_room_at
+        needs_room = is_room_due or not self._availability.open
         try:
-            with self._engine.connect() as connection:
-                problem = schema_problem(connection)
-                must_take_writes(connection, needs_room=needs_room)
+            with probe_writes(self._engine, needs_room=needs_room) as connection:
                 if needs_room:
                     self._ask_for_room_at = time.monotonic() + _ROOM_SECONDS
-                if problem is None:
-                    # The same address may lead to another cluster after a switchover.
-                    cause = problem = foreign_ledger_problem(connection)
+                # The same address may lead to another cluster after a switchover.
+                cause = problem = foreign_ledger_problem(connection)
         except SQLAlchemyError as error:
             # A lock timeout shows that the database is up.
             if classify_failure(error) in OUTAGES:

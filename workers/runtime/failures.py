@@ -15,7 +15,7 @@ from infra.observability.metrics import UNCLASSIFIED_DATABASE_ERRORS
 from infra.outages import Outage, cause_of
 from infra.postgres import sqlstates
 from infra.postgres.client_deadlines import ServerSilent
-from infra.postgres.probe import must_take_writes
+from infra.postgres.probe import probe_writes
 from infra.postgres.session import UnfitDatabase
 from infra.postgres.sqlstates import Place
 from infra.rabbitmq.messages import Failure
@@ -115,9 +115,8 @@ def wait_for_database(engine: Engine, stopping: threading.Event, outage: Outage 
     failures = 0
     while not stopping.is_set():
         try:
-            with engine.connect() as connection:
-                must_take_writes(connection)
-            break
+            with probe_writes(engine):
+                return failures > 0
         except SQLAlchemyError as error:
             if classify_failure(error) not in OUTAGES:
                 # The database is up; only this transaction failed, for example on a lock.

@@ -199,8 +199,9 @@ def run_worker(
     declare: Callable[[WorkerProcess], None],
     *,
     loops: Callable[[WorkerProcess, threading.Event], Sequence[threading.Thread]] | None = None,
+    probes_disk: bool = False,
 ) -> int:
-    """Run one worker process until shutdown; return its exit code."""
+    """Run one worker process until shutdown; return its exit code. See `DatabaseWatch` for `probes_disk`."""
 
     def main(runner: Runner) -> None:
         process = _open(runner)
@@ -208,7 +209,7 @@ def run_worker(
         engine = process.engine
         broker = process.broker
         declare(process)
-        watch = DatabaseWatch(engine, broker.availability, broker.stopping)
+        watch = DatabaseWatch(engine, broker.availability, broker.stopping, probes_disk=probes_disk)
         live = partial(_liveness_problem, broker)
         if settings.metrics_port:
             runner.serve_health(settings, live=live, ready=_readiness(process, watch))

@@ -24,7 +24,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from infra.crypto.encryption import Vault
 from infra.outages import Outage, cause_of
-from infra.postgres.polling import poll
+from infra.postgres.polling import begin_with, poll
 from infra.tls import verifying_context
 from ledger.ids import ShopId
 from workers.runtime.failures import describe_failure
@@ -59,6 +59,7 @@ class Sender:
         self._database = ThreadPoolExecutor(_DATABASE_THREADS, "database")
         self._woken = asyncio.Event()
         self._heartbeat_at = 0.0
+        self._has_endpoints = True
         self._tools = SenderTools(vault, self._advance, self._open_client, stopping.is_set)
         self._histories: defaultdict[ShopId, EndpointHistory] = defaultdict(EndpointHistory)
         self._shops: dict[ShopId, ShopSender] = {}
@@ -72,6 +73,7 @@ class Sender:
         if shop_id in self._shops:
             self._shops[shop_id].wake()
         else:
+            self._has_endpoints = True
             self._woken.set()
 
     def run(self) -> None:
@@ -96,16 +98,20 @@ class Sender:
     def _claim(self, busy: Collection[ShopId]) -> list[ShopId]:
         started_at = time.monotonic()
         is_heartbeat_due = started_at >= self._heartbeat_at
+        # Without an endpoint, nothing is due before the intake or the next heartbeat has found one.
+        if not (is_heartbeat_due or self._has_endpoints):
+            return []
         shops: list[ShopId] = []
         try:
             # Most polls find nothing, and a read costs a quarter of the statements of a transaction.
             if is_heartbeat_due or poll(
                 self._engine, partial(store.has_claimable_shop, process_id=self._id, besides=busy)
             ):
-                with self._engine.begin() as connection:
+                with begin_with(self._engine, store.HAS_ENDPOINTS) as (connection, has_endpoints):
+                    self._has_endpoints = has_endpoints
                     if is_heartbeat_due:
                         store.report_alive(connection, self._id)
-                    if not self._stopping.is_set():
+                    if has_endpoints and not self._stopping.is_set():
                         shops = store.claim_shops(connection, self._id, besides=busy)
         except SQLAlchemyError as error:
             if self._outage.record(cause_of(error)):

@@ -20,6 +20,7 @@ from ledger.ids import ShopId
 # A process that has not reported for this long counts as dead, and another takes over its shops. The upper
 # bound covers a clock that was set back.
 _IS_LIVE: Final = "abs(extract(epoch FROM statement_timestamp() - seen_at)) < 8"
+HAS_ENDPOINTS: Final = "SELECT EXISTS (SELECT FROM webhook_states)"
 
 
 @dataclass(frozen=True, slots=True)

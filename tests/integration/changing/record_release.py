@@ -225,7 +225,7 @@ def _relay(harness: Harness, engine: Engine) -> None:
         roll_up_postings(connection)
     with engine.begin() as connection:
         delete_published(connection, retention_seconds=1, limit=10)
-    sweep(harness.transactions, grace_seconds=0.0, queue_depth=lambda _queue: 0)
+    sweep(harness.transactions, grace_seconds=0.0, queue_depth=lambda _queue: 0, is_full=True)
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
     ask_for_returns(harness.transactions)
     stranger = Delivery("quarantine", "", "order.paid", b"{", headers={"holdfast-reason": "not_json"})

@@ -1,15 +1,18 @@
 """
 Read snapshots for answers, on the primary or on a replica with bounded lag.
 
-Every second the primary's WAL position and running transactions are sampled. A replica's snapshot is as of
-the newest sample that the replica has replayed, determined by WAL position and not by a clock.
+The primary's WAL position and running transactions are sampled: every second if there is a replica, and
+otherwise when a snapshot needs it. A replica's snapshot is as of the newest sample that the replica has
+replayed, determined by WAL position and not by a clock.
 If a server refuses to report WAL positions, as Aurora does, the lag is unknown and the primary answers.
 """
 
+import math
 import threading
+import time
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
@@ -25,10 +28,13 @@ from infra.postgres.sqlstates import describe
 from schemas.answers import Position
 from workers.query.service.decisions import SAMPLES_KEPT, newest_settled
 from workers.runtime.errors import ReplicaLagging
+from workers.runtime.failures import is_unavailable
 
 log = structlog.get_logger(__name__)
 
 _LOOK_SECONDS: Final = 1.0
+# A sample settles its own time only if no transaction is running, so an earlier one must be at hand.
+_IDLE_LOOK_SECONDS: Final = 10.0
 
 # Vacuums and index builds run long and book nothing, so they are excluded. Any other transaction may book.
 _RUNNING: Final = text("""
@@ -105,16 +111,31 @@ class Snapshots:
         self._max_age_seconds = max_age_seconds
         self._samples: deque[tuple[datetime, frozenset[str]]] = deque()
         self._marks: deque[_Mark] = deque()
+        self._looking = threading.Lock()
+        # When the newest sample becomes too old for a snapshot; never, while nothing watches.
+        self._stale_at = math.inf
 
     def watch(self, stopping: threading.Event) -> None:
-        """Sample the primary every second until the process stops."""
+        """Sample the primary until the process stops."""
         while not stopping.is_set():
-            try:
-                self.look()
-            except SQLAlchemyError as error:
-                # Other users of the primary report the outage; meanwhile answers grow stale.
-                log.debug("primary_not_looked_at", error=type(error).__name__)
-            stopping.wait(_LOOK_SECONDS)
+            # Other users of the primary report the outage; meanwhile answers grow stale.
+            with suppress(SQLAlchemyError):
+                self._refresh()
+            stopping.wait(_IDLE_LOOK_SECONDS if self._reading is self._primary else _LOOK_SECONDS)
+
+    def _refresh(self) -> None:
+        """Take a sample, unless another thread is doing so. Raises only if the primary is unavailable."""
+        if not self._looking.acquire(blocking=False):
+            return
+        try:
+            self.look()
+        except SQLAlchemyError as error:
+            log.debug("primary_not_looked_at", error=type(error).__name__)
+            if is_unavailable(error):
+                raise
+        finally:
+            self._stale_at = time.monotonic() + _LOOK_SECONDS
+            self._looking.release()
 
     def look(self) -> None:
         """Sample the primary's WAL position, and note which transactions have ended."""
@@ -141,6 +162,8 @@ class Snapshots:
             ReplicaLagging: the replica is too far behind; the query waits.
             SQLAlchemyError: the database is unreachable.
         """
+        if self._reading is self._primary and time.monotonic() >= self._stale_at:
+            self._refresh()
         with self._connect() as (connection, is_standby, replayed):
             mark = self._newest_replayed_mark(replayed) if is_standby else self._newest_mark()
             connection = connection.execution_options(  # noqa: PLW2901 - the same connection, one snapshot

@@ -15,7 +15,8 @@ from holdfast.monitoring.gauges import read_gauges
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from tests.workflow_support.schemas import in_schema
 from workers.escrow.holds.exposure_store import count_released_without_credit
-from workers.relay.reconciler import sweep
+from workers.relay.open_work_store import find_open_work
+from workers.relay.reconciler import JOBS, sweep
 
 _BIG = ("bank_credits", "disputes", "events", "holds", "inbox", "payments", "postings", "refunds")
 
@@ -86,7 +87,7 @@ def test_overdue_scan_and_exporter_read_no_holds_before_they_are_due(harness: Ha
     grow with the ledger.
     """
     with _explained() as plans:
-        sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _queue: 0)
+        sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _queue: 0, is_full=True)
         with harness.engine.connect() as connection:
             read_gauges(connection)
             read_backlogs(connection)
@@ -94,6 +95,13 @@ def test_overdue_scan_and_exporter_read_no_holds_before_they_are_due(harness: Ha
     due = [plan for plan in plans if "h.release_at < " in plan]
     assert len(due) == 4
     assert [plan for plan in due if not re.search(r"Index Cond: .*\(release_at < ", plan)] == []
+
+
+def test_search_for_open_work_reads_no_big_table_as_a_whole(harness: Harness) -> None:
+    with _explained() as plans, harness.engine.connect() as connection:
+        find_open_work(connection, [job.needs for job in JOBS])
+    harness.engine.dispose()
+    assert _read_as_a_whole(plans) == []
 
 
 def test_the_overdue_scan_looks_clawbacks_up_by_their_order(engine: Engine) -> None:

@@ -95,7 +95,7 @@ def test_failing_scan_job_does_not_stop_the_other_jobs(harness: Harness) -> None
     harness.execute("ALTER TABLE password_attempts RENAME counted_at TO renamed")
     try:
         with capture_logs() as logs, pytest.raises(ProgrammingError, match="counted_at"):
-            scan(harness)
+            sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0, is_full=True)
     finally:
         harness.execute("ALTER TABLE password_attempts RENAME renamed TO counted_at")
     assert [line["job"] for line in logs if line["event"] == "sweep_job_failed"] == ["password_attempts"]
