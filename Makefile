@@ -257,8 +257,9 @@ docs: ## build the documentation site in .local/site, offline
 	@NO_MKDOCS_2_WARNING=1 $(bin)/mkdocs build --strict --quiet
 	@echo "open .local/site/index.html"
 
-contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages, the index, permissions and the Procfile
+contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages, the indexes, permissions and the Procfile
 	@$(set_up) pages
+	@$(bin)/python -m tools.index
 	@$(bin)/python -m tools.contract_pages
 	@$(bin)/python -m tools.client_types
 	@$(bin)/python -m tools.commands_page

@@ -1,6 +1,5 @@
-"""`python -m tools.commands_page`: generate the pages of commands and roles, and the `--help` summaries."""
+"""`python -m tools.commands_page`: generate the pages of commands and roles."""
 
-import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -75,14 +74,6 @@ def _listed(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
 
 
-def summaries() -> str:
-    """Return the first paragraph of each top-level command's help, as JSON."""
-    root: Any = typer.main.get_command(cli.build_app())
-    found = {name: one.help.split("\n\n")[0] for name, one in root.commands.items() if not one.hidden}
-    return json.dumps(found, indent=1, sort_keys=True) + "\n"
-
-
 if __name__ == "__main__":
-    cli.SUMMARIES.write_text(summaries())
     for file, generate in ((PAGE, with_table), (ROLES_PAGE, with_roles)):
         file.write_text(generate(file.read_text()))

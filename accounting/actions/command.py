@@ -72,15 +72,10 @@ class BaseCommand(BaseModel):
     """How much the command line and the console read of its `RawFile`."""
     extra_seconds: ClassVar[float] = 0
     """How much longer than for other commands its caller waits for the `approvals` process."""
-    defined: ClassVar[dict[str, type[BaseCommand]]] = {}
-    """The commands that have been imported, by name."""
+    has_subcommand: ClassVar[bool] = True
+    """False if only other code builds it, such as a page, or if only stored requests have it."""
 
     why: WhyOption = ""
-
-    @classmethod
-    def __pydantic_init_subclass__(cls, **kwargs: Any) -> None:  # noqa: ANN401 - pydantic's signature
-        if "policy" in vars(cls) and cls.defined.setdefault(cls.policy.name, cls) is not cls:
-            raise TypeError(f"two commands are named `{cls.policy.name}`")
 
     def check(self) -> None:
         """Raise `BadUsage` if the options conflict with each other. Runs when the command is constructed."""

@@ -2,13 +2,13 @@
 
 from collections.abc import Mapping
 from functools import cache
-from importlib import import_module
-from pathlib import Path
+from pkgutil import resolve_name
 from typing import Final
 
 from accounting.actions.command import BaseCommand
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.policy import Approval, Policy
+from holdfast.index import read_index
 
 # Other commands that change state: set-up by the servers' administrators, and decisions on proposals.
 _OTHER_POLICIES: Final = (
@@ -23,16 +23,14 @@ _OTHER_POLICIES: Final = (
 
 @cache
 def all_commands() -> Mapping[str, type[BaseCommand]]:
-    """Import each subject's `commands.py` and `*_commands.py`, and return the commands that they define."""
-    root = Path(__file__).parents[2]
-    for path in sorted((root / "holdfast/office").rglob("*commands.py")):
-        import_module(".".join(path.relative_to(root).with_suffix("").parts))
-    return BaseCommand.defined
+    """Import and return all commands."""
+    return {name: resolve_name(target) for name, target in read_index()["commands"].items()}
 
 
 def find_command(name: str) -> type[BaseCommand] | None:
-    """Return the command of this name. The others are imported only if the caller has not imported it."""
-    return BaseCommand.defined.get(name) or all_commands().get(name)
+    """Import and return the command of this name."""
+    target = read_index()["commands"].get(name)
+    return None if target is None else resolve_name(target)
 
 
 def all_policies() -> Mapping[str, Policy]:

@@ -2,7 +2,6 @@
 
 import atexit
 import gc
-import json
 import logging
 import os
 import sys
@@ -10,19 +9,18 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import cache
-from importlib import import_module
-from pathlib import Path
 from typing import Annotated, Any, Final
 lazy from importlib.metadata import version
 
 import typer
 
 from accounting.errors import BAD_USAGE, FAILED, CommandFailed, one_line
-from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
+from holdfast.cli.command_line import HoldfastGroup
 from holdfast.cli.lazy_imports import import_lazily
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
 from holdfast.cli.redaction import redact
-from holdfast.cli.subcommands import load_subcommands
+from holdfast.cli.subcommands import add_subcommand
+from holdfast.index import read_index
 lazy from holdfast.doctor.running import is_any_check_running
 lazy from holdfast.environment import hint_at_local_settings
 lazy from infra.settings import SettingsError
@@ -31,73 +29,7 @@ lazy from infra.settings import SettingsError
 _INTERRUPTED = 130
 _VERSION: Final = "--version"
 _HELP: Final = "--help"
-# Each top-level command's summary, so that `--help` need not import them all; `make contract` writes it.
-SUMMARIES: Final = Path(__file__).with_name("summaries.json")
-
-# The top-level commands by `--help` section, each with its module and its name there.
-_SECTIONS: Final = {
-    "Try it locally": {
-        "demo": ("holdfast.cli.commands.sandbox", "demo"),
-        "up": ("holdfast.cli.commands.sandbox", "up"),
-        "down": ("holdfast.cli.commands.sandbox", "down"),
-        "status": ("holdfast.cli.commands.sandbox", "status"),
-        "sandbox": ("holdfast.cli.commands.buyer", "app"),
-    },
-    "Get started": {
-        "init": ("holdfast.cli.commands.deploy", "init"),
-        "deploy": ("holdfast.cli.commands.deploy", "app"),
-        "migrate": ("holdfast.cli.commands.database", "migrate_database"),
-        "topology": ("holdfast.cli.commands.topology", "app"),
-        "run": ("holdfast.cli.commands.processes", "run"),
-        "worker": ("holdfast.cli.commands.processes", "worker"),
-        "doctor": ("holdfast.cli.commands.doctor", "doctor"),
-        "contract": ("holdfast.cli.commands.contract", "app"),
-    },
-    "Daily finance work": {
-        "console": ("holdfast.cli.commands.console", "console"),
-        "suspense": ("holdfast.cli.commands.suspense", "app"),
-        "reconcile": ("holdfast.office.books.reconcile_cli", "reconcile"),
-        "safeguarding": ("holdfast.office.books.safeguarding_cli", "safeguarding"),
-        "withdrawal": ("holdfast.cli.commands.withdrawals", "app"),
-        "proposal": ("holdfast.office.staff.proposal_cli", "app"),
-    },
-    "Inspect": {
-        "balances": ("holdfast.office.sellers.balance_cli", "show_balances"),
-        "statement": ("holdfast.office.sellers.statement_cli", "show_statement"),
-        "report": ("holdfast.office.books.cli", "app"),
-        "order": ("holdfast.cli.commands.order_group", "app"),
-        "trace": ("holdfast.office.history.cli", "trace"),
-        "audit": ("holdfast.office.books.audit_cli", "audit"),
-        "chain": ("holdfast.office.books.chain_cli", "app"),
-        "actions": ("holdfast.office.staff.activity_cli", "app"),
-    },
-    "Money": {
-        "payouts": ("holdfast.office.payouts.cli", "app"),
-        "releases": ("holdfast.office.orders.release_cli", "app"),
-        "refund": ("holdfast.office.refunds.cli", "app"),
-        "dispute": ("holdfast.cli.commands.disputes", "dispute_app"),
-        "loss": ("holdfast.office.cards.loss_cli", "app"),
-        "clawback": ("holdfast.office.sellers.clawback_cli", "app"),
-        "book": ("holdfast.cli.commands.suspense", "book_app"),
-    },
-    "Shops and banks": {
-        "shop": ("holdfast.cli.commands.shops", "app"),
-        "seller": ("holdfast.office.sellers.cli", "app"),
-        "bank": ("holdfast.office.bank.cli", "app"),
-        "provider": ("holdfast.office.cards.cli", "app"),
-        "events": ("holdfast.cli.commands.events", "app"),
-    },
-    "Administration": {
-        "operator": ("holdfast.office.staff.cli", "app"),
-        "limit": ("holdfast.office.staff.limit_cli", "app"),
-        "keys": ("holdfast.office.keys.cli", "app"),
-        "database": ("holdfast.cli.commands.database", "app"),
-        "quarantine": ("holdfast.office.repair.quarantine.cli", "app"),
-        "retention": ("holdfast.cli.commands.retention", "app"),
-        "recover": ("holdfast.office.repair.cli", "app"),
-    },
-}
-_SECTION_OF: Final = {word: section for section, commands in _SECTIONS.items() for word in commands}
+_SECTION_OF: Final = {word: section for section, words in read_index()["sections"].items() for word in words}
 
 
 def _show_version(wanted: bool) -> None:  # noqa: FBT001 - as typer calls it
@@ -119,24 +51,20 @@ def _before_each(
 
 class _RootGroup(HoldfastGroup):
     def list_commands(self, ctx: Any) -> list[str]:  # noqa: ANN401, ARG002 - typer's signature
-        """List commands in the order of `_SECTIONS`; typer would put all groups last."""
+        """List commands in the order of their sections; typer would put all groups last."""
         return [word for word in _SECTION_OF if word in self.commands]
 
 
 @cache
 def build_app(*words: str) -> typer.Typer:
     """Build the app with all top-level commands or only the named ones, and with all their subcommands."""
-    return _load(_declare_app(*words))
-
-
-def _load(declared: typer.Typer, words: Sequence[str] = ()) -> typer.Typer:
-    app = load_subcommands(declared, words)
-    use_shared_classes(app)
+    app = _build_root()
+    for word in words or _SECTION_OF:
+        add_subcommand(app, word, section=_SECTION_OF[word])
     return app
 
 
-@cache
-def _declare_app(*words: str) -> typer.Typer:
+def _build_root() -> typer.Typer:
     app = typer.Typer(
         name="holdfast",
         cls=_RootGroup,
@@ -145,24 +73,7 @@ def _declare_app(*words: str) -> typer.Typer:
         pretty_exceptions_enable=False,
     )
     app.callback()(_before_each)
-    if words == (_HELP,):
-        summaries = json.loads(SUMMARIES.read_bytes())
-        for word, section in _SECTION_OF.items():
-            app.command(word, help=summaries.get(word), rich_help_panel=section)(lambda: None)
-    elif words != (_VERSION,):
-        for word in words or _SECTION_OF:
-            _add(app, word)
     return app
-
-
-def _add(app: typer.Typer, word: str) -> None:
-    section = _SECTION_OF[word]
-    module, name = _SECTIONS[section][word]
-    found = getattr(import_module(module), name)
-    if isinstance(found, typer.Typer):
-        app.add_typer(found, name=word, rich_help_panel=section)
-    else:
-        app.command(word, rich_help_panel=section)(found)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -250,11 +161,16 @@ def _app_for(arguments: Sequence[str] | None) -> typer.Typer:
     """Build only the command that is called: imports take most of the start-up time."""
     words = tuple(sys.argv[1:] if arguments is None else arguments)
     first = words[0] if words else ""
+    app = _build_root()
     if first in _SECTION_OF:
-        return _load(_declare_app(first), words)
-    if first == _VERSION or words == (_HELP,):
-        return build_app(first)
-    return build_app()
+        add_subcommand(app, first, typed=words[1:], section=_SECTION_OF[first])
+    elif words == (_HELP,):
+        summaries = read_index()["groups"] | read_index()["summaries"]
+        for word, section in _SECTION_OF.items():
+            app.command(word, help=summaries[word], rich_help_panel=section)(lambda: None)
+    elif first != _VERSION:
+        return build_app()
+    return app
 
 
 def _end_without_output(lost: OutputLost) -> int:

@@ -93,16 +93,6 @@ class HoldfastGroup(TyperGroup):
         TyperGroup.format_help(_for_help(self, ctx), ctx, formatter)
 
 
-def use_shared_classes(app: typer.Typer) -> None:
-    """Make every command of an app and its sub-apps a `HoldfastCommand`."""
-    for command in app.registered_commands:
-        command.cls = HoldfastCommand
-    for group in app.registered_groups:
-        group.cls = HoldfastGroup
-        if group.typer_instance is not None:
-            use_shared_classes(group.typer_instance)
-
-
 def _is_choice(parameter: Any) -> TypeGuard[TyperOption]:  # noqa: ANN401 - as above
     return isinstance(parameter, TyperOption) and isinstance(parameter.type_descriptor.annotation, EnumType)
 

@@ -2,7 +2,7 @@
 
 import inspect
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from enum import Enum
 from types import NoneType, UnionType
@@ -20,8 +20,9 @@ from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator, require_distinct
 from holdfast.approvals.describe import describe_approval, describe_pending
-from holdfast.cli.command_line import example
+from holdfast.cli.command_line import HoldfastCommand, example
 from holdfast.cli.confirming import confirm_bare_amounts, confirm_warnings
+from holdfast.cli.declarations import CustomCommand
 from holdfast.cli.options import (
     STANDARD_INPUT,
     JsonOption,
@@ -49,21 +50,10 @@ OperatorOption = Annotated[
 ]
 
 
-def add_command(
-    app: typer.Typer,
-    word: str,
-    kind: type[BaseCommand],
-    *,
-    runner: Callable[..., int] | None = None,
-    groups: Mapping[str, Collection[str]] | None = None,
-    show_defaults: bool = True,
-) -> None:
-    """
-    Register an operator command as CLI subcommand `word`, with an option or argument for each field.
-
-    `runner` is called instead of `run`, with the same arguments. `groups` lists the fields under each heading
-    of the help.
-    """
+def add_command(app: typer.Typer, word: str, declared: CustomCommand) -> None:
+    """Register an operator command as subcommand `word`, with an option or argument for each field."""
+    kind = declared.kind
+    runner = declared.runner
 
     @example(kind.example)
     def invoke(*, operator: str | None, json: bool, second_operator: str | None = None, **given: Any) -> int:  # noqa: ANN401
@@ -78,9 +68,9 @@ def add_command(
         return (runner or run)(command, operator=operator, second_operator=second_operator, json=json)
 
     fields = sorted(kind.model_fields.items(), key=lambda item: item[0] == "why")
-    headings = {name: heading for heading, names in (groups or {}).items() for name in names}
+    headings = {name: heading for heading, names in declared.headings.items() for name in names}
     parameters = [
-        _parameter(name, field, heading=headings.get(name), show_default=show_defaults)
+        _parameter(name, field, heading=headings.get(name), show_default=declared.show_defaults)
         for name, field in fields
         # A field without any declaration is the runner's to fill in.
         if field.metadata or runner is None
@@ -91,7 +81,8 @@ def add_command(
     parameters.append(_keyword("json", JsonOption, False))
     invoke.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     invoke.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
-    app.command(word, help=inspect.cleandoc(kind.__doc__ or ""))(invoke)
+    help_text = f"{inspect.cleandoc(kind.__doc__ or '')}\n\nOperators needed: {kind.policy.words}."
+    app.command(word, cls=HoldfastCommand, help=help_text)(invoke)
 
 
 def run(

@@ -1,6 +1,7 @@
 """The console's routes."""
 
 from http import HTTPStatus
+from pkgutil import resolve_name
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -13,28 +14,11 @@ from starlette.types import ASGIApp
 from holdfast.console.pages import actions, login
 from holdfast.console.protection import SITE
 from holdfast.console.web import Call, Console, PageError, show_error
-from holdfast.office.bank import pages as bank
-from holdfast.office.bank import taking_pages as taking
-from holdfast.office.books import pages as reports
-from holdfast.office.history import pages as records
-from holdfast.office.history import search_pages as search
-from holdfast.office.overview import list_pages as lists
-from holdfast.office.overview import pages as overview
-from holdfast.office.repair.quarantine import pages as quarantine
-from holdfast.office.sellers import name_pages as names
-from holdfast.office.sellers import pages as seller
-from holdfast.office.shops import pages as shops
-from holdfast.office.staff import activity_pages as activity
-from holdfast.office.staff import proposal_pages as approvals
-from holdfast.office.suspense import pages as suspense
+from holdfast.index import read_index
 from holdfast.web_protection import Protection
 
-ROUTES: list[BaseRoute] = [
-    route
-    for module in (login, overview, search, approvals, seller, suspense, bank, quarantine, activity, actions)
-    for route in module.ROUTES
-]
-ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES, *records.ROUTES, *names.ROUTES, *taking.ROUTES]
+ROUTES: list[BaseRoute] = [*login.ROUTES, *actions.ROUTES]
+ROUTES += [route for target in read_index()["pages"] for route in resolve_name(target)]
 
 
 def create_app(console: Console) -> ASGIApp:

@@ -139,8 +139,7 @@ def _prepare() -> None:
     # The first client fills it for all children.
     httpx.Client().close()
     # A command imports its subject when it is given, and SQLAlchemy its dialect with the first engine.
-    for word in json.loads(holdfast.cli.app.SUMMARIES.read_bytes()):
-        typer.main.get_command(holdfast.cli.app.build_app(word))
+    typer.main.get_command(holdfast.cli.app.build_app())
     for module in ("sqlalchemy.dialects.postgresql.psycopg", "rich.progress"):
         importlib.import_module(module)
     # What is there by now stays; looking at it again would copy it into every child.

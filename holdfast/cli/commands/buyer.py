@@ -11,17 +11,18 @@ from accounting.actions.policy import Resource
 from accounting.amounts import Amount, money
 from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption, ShopArgument, amount_option, external_id
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
 from holdfast.sandbox.buyer import Buyer, Receipt, simulated_bank_url
 
+SANDBOX_GROUP = Group("sandbox", "Act as a buyer at the simulated bank of `holdfast up`.")
+
 _OrderArgument = Annotated[str, typer.Argument(metavar="ORDER", help="The order's id.", callback=external_id)]
 
-app = typer.Typer(help="Act as a buyer at the simulated bank of `holdfast up`.", no_args_is_help=True)
 
-
-@app.command("pay")
+@subcommand("sandbox pay")
 @example("acme o-1")
 def pay(
     shop: ShopArgument,
@@ -35,7 +36,7 @@ def pay(
         _print_receipt("paid", buyer.pay(shop, order, amount), as_json=json)
 
 
-@app.command("chargeback")
+@subcommand("sandbox chargeback")
 @example("acme o-1 --amount '5.00 EUR'")
 def charge_back(
     shop: ShopArgument,
@@ -49,7 +50,7 @@ def charge_back(
         _print_receipt("charged back", buyer.charge_back(shop, order, amount), as_json=json)
 
 
-@app.command("refund")
+@subcommand("sandbox refund")
 @example("acme o-1")
 def refund(
     shop: ShopArgument,

@@ -8,6 +8,7 @@ import typer
 from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.contract_files import asyncapi, contract_files
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
 from schemas.asyncapi import signer
@@ -15,9 +16,7 @@ from schemas.inbound import INBOUND
 from schemas.json_schemas import SEALED, event_schema, sealed_schema
 from schemas.outgoing import OUTGOING
 
-app = typer.Typer(
-    help="Print the message contract: event types, JSON Schemas and AsyncAPI.", no_args_is_help=True
-)
+CONTRACT_GROUP = Group("contract", "Print the message contract: event types, JSON Schemas and AsyncAPI.")
 
 
 def _known_type(value: str) -> str:
@@ -30,7 +29,7 @@ def _complete_type(incomplete: str) -> list[str]:
     return [type_ for type_ in (*INBOUND, *OUTGOING) if type_.startswith(incomplete)]
 
 
-@app.command("events")
+@subcommand("contract events")
 def list_events(*, json: JsonOption = False) -> None:
     """List the event types, whether Holdfast receives or sends each, and who signs it."""
     rows = [
@@ -47,7 +46,7 @@ def list_events(*, json: JsonOption = False) -> None:
         print_table(("type", "direction", "signed by"), [tuple(row.values()) for row in rows])
 
 
-@app.command("schema")
+@subcommand("contract schema")
 @example("order.paid")
 def show_schema(
     type_: Annotated[
@@ -72,13 +71,13 @@ def show_schema(
     print_json(sealed_schema(type_) if sealed else event_schema(type_))
 
 
-@app.command("asyncapi")
+@subcommand("contract asyncapi")
 def show_asyncapi(*, json: JsonOption = False) -> None:  # noqa: ARG001 - it is JSON either way
     """Print the AsyncAPI 3 document, with all channels and messages."""
     print_json(asyncapi())
 
 
-@app.command("write")
+@subcommand("contract write")
 @example("contract")
 def write_files(
     folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="The output folder; created if missing.")],

@@ -7,6 +7,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
@@ -21,6 +22,8 @@ from infra.postgres.roles import (
 )
 from infra.settings import PUBLIC_SCHEMA
 
+DATABASE_GROUP = Group("database", "Manage database roles and their privileges.")
+
 FinalizeOption = Annotated[
     bool,
     typer.Option(
@@ -33,6 +36,7 @@ FinalizeOption = Annotated[
 ]
 
 
+@subcommand("migrate")
 @example("--finalize")
 def migrate_database(
     *,
@@ -108,15 +112,7 @@ def _print_pending_steps(waiting: str | None, *, contracted: bool) -> None:
         print_line("holdfast migrate --finalize")
 
 
-app = typer.Typer(help="Manage database roles and their privileges.", no_args_is_help=True)
-
-
-@app.callback()
-def _group() -> None:
-    """Keep `roles` a subcommand: typer collapses a group that has only one."""
-
-
-@app.command("roles")
+@subcommand("database roles")
 @example("--sql")
 def grant_database_roles(
     *,

@@ -12,6 +12,7 @@ import typer
 
 from accounting.errors import BadUsage, CommandFailed
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption, read_text_file
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.deploy.backup import read_backup
@@ -28,7 +29,8 @@ from infra.tls import split_ca_file, verifying_context
 from infra.urls import UNENCODED_PASSWORD, has_host_after_authority
 from ledger.names import person
 
-app = typer.Typer(help="Write deployment files, and prepare operators' passwords.", no_args_is_help=True)
+DEPLOY_GROUP = Group("deploy", "Write deployment files, and prepare operators' passwords.")
+
 
 _UNUSED_PASSWORD = "a dry run asks for none"  # noqa: S105
 _SERVERS = "Servers and bank"
@@ -172,6 +174,7 @@ BackupToOption = Annotated[
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only list the steps.")]
 
 
+@subcommand("init")
 @example("--out /etc/holdfast --ca-file ca.pem --operator ada --operator ben=ben.verifier --dry-run")
 def init(
     *,
@@ -341,7 +344,7 @@ def _ask_for_password(login: str) -> str:
     return password
 
 
-@app.command("verifier")
+@subcommand("deploy verifier")
 def print_verifier(*, json: JsonOption = False) -> None:
     """
     Prompt for an operator's new password and print its salted hash (a SCRAM verifier).
@@ -356,7 +359,7 @@ def print_verifier(*, json: JsonOption = False) -> None:
         print_line(verifier)
 
 
-@app.command("write")
+@subcommand("deploy write")
 @example("deploy --image registry.example.com/holdfast:0.13.0")
 def write_deployment_files(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write to.")],

@@ -8,6 +8,7 @@ from typing import Final
 import typer
 
 from accounting.errors import FAILED
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line
 from holdfast.doctor.alarms import check_alarms
@@ -63,6 +64,7 @@ _CHECKS = (
 )
 
 
+@subcommand("doctor")
 def doctor(*, json: JsonOption = False) -> None:
     """
     Check the settings, database, broker, workers and bank. Exits 1 on errors, but not on warnings.

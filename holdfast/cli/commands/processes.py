@@ -7,6 +7,7 @@ import typer
 
 from accounting.errors import BadUsage
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.launcher.catalogue import BY_NAME, SCALE_VARIABLE, LaunchError
 from holdfast.launcher.foreground import become, supervise
 
@@ -20,6 +21,7 @@ EnvDir = Annotated[
 ]
 
 
+@subcommand("worker")
 @example("payment --env-dir /etc/holdfast")
 def worker(
     name: Annotated[str, typer.Argument(help=f"One of {', '.join(BY_NAME)}.")],
@@ -36,6 +38,7 @@ def worker(
         raise BadUsage(str(error)) from None
 
 
+@subcommand("run")
 @example("--env-dir /etc/holdfast --scale payment=2")
 def run(
     names: Annotated[

@@ -11,6 +11,7 @@ import typer
 
 from accounting.errors import FAILED
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import finish_output, print_error, print_json, print_line, silence_logs
 from holdfast.launcher.catalogue import LaunchError
@@ -21,6 +22,7 @@ from holdfast.sandbox.status import Status, read_status
 lazy from holdfast.sandbox.demo.run import run_demo
 
 
+@subcommand("demo")
 @example("--keep")
 def demo(
     *,
@@ -37,6 +39,7 @@ def demo(
         raise typer.Exit(run_demo(bank_files=bank_files, keep=keep))
 
 
+@subcommand("up")
 def up() -> None:
     """Start a development setup in the background: RabbitMQ, PostgreSQL, a simulated bank and all workers."""
     begun_at = time.monotonic()
@@ -53,6 +56,7 @@ def up() -> None:
     )
 
 
+@subcommand("down")
 @example("--everything")
 def down(
     *,
@@ -70,6 +74,7 @@ def down(
     print_line("stopped; data is kept" if found else _nothing_runs())
 
 
+@subcommand("status")
 def status(*, json: JsonOption = False) -> None:
     """Show whether the local servers and workers of `up` or `demo --keep` are ready, and if not, why."""
     with _reporting_failures():

@@ -9,6 +9,7 @@ from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.broker_failures import broker_failures
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordsOption, VhostOption, read_passwords
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.doctor.broker import registered_shops, stored_day_length
@@ -21,12 +22,12 @@ from infra.rabbitmq.pruning import prune
 from infra.rabbitmq.topology import Drift, topology
 from infra.rabbitmq.verification import verify_broker
 
+TOPOLOGY_GROUP = Group("topology", "Create and verify RabbitMQ's exchanges, queues and bindings.")
+
 _AS_NEEDED = "the broker's topology is up to date"
 
-app = typer.Typer(help="Create and verify RabbitMQ's exchanges, queues and bindings.", no_args_is_help=True)
 
-
-@app.command("apply")
+@subcommand("topology apply")
 def apply_topology(*, json: JsonOption = False) -> None:
     """Declare all missing exchanges, queues and bindings, including shops' event queues."""
     environment = Environment(Resource.BROKER)
@@ -63,7 +64,7 @@ def apply_topology(*, json: JsonOption = False) -> None:
         )
 
 
-@app.command("prune")
+@subcommand("topology prune")
 def prune_topology(*, json: JsonOption = False) -> None:
     """Delete the empty timer queues left over from a different HOLDFAST_PROTECTION_DAY_SECONDS."""
     environment = Environment(Resource.BROKER)
@@ -93,7 +94,7 @@ def prune_topology(*, json: JsonOption = False) -> None:
         )
 
 
-@app.command("definitions")
+@subcommand("topology definitions")
 @example("--vhost holdfast --passwords-file passwords.txt")
 def print_definitions(
     *,
@@ -127,7 +128,7 @@ def print_definitions(
     )
 
 
-@app.command("verify")
+@subcommand("topology verify")
 def verify_topology(*, json: JsonOption = False) -> None:
     """
     Check that RabbitMQ has the exchanges and queues that this version needs; exits 1 if not. Read-only.

@@ -1,6 +1,5 @@
 """The forms that the commands declare, by the name in their URL."""
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -10,10 +9,6 @@ from accounting.actions.form import Form
 from holdfast.approvals.catalogue import all_commands
 from holdfast.command_names import current_name
 from holdfast.console.forms.fields import Field, FieldKind, derive_fields, reword
-
-_DUAL_CONTROL: Final = re.compile(
-    r" (Needs (two operators[ a-z]*|no second operator)|Two operators must [^.]*)\."
-)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,7 +34,7 @@ class CommandForm(Form):
 
     @property
     def explanation(self) -> str:
-        return self.text or self.reword(_DUAL_CONTROL.sub("", " ".join((self.kind.__doc__ or "").split())))
+        return self.text or self.reword(" ".join((self.kind.__doc__ or "").split()))
 
     def reword(self, text: str) -> str:
         return reword(text, self.kind, self.labels)

@@ -16,6 +16,7 @@ from banks.iso20022.payments.take_store import TakenFile
 from banks.iso20022.profile import BadProfile, read_profile
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     AsOfOption,
     BankArgument,
@@ -24,7 +25,6 @@ from holdfast.cli.options import (
 )
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import print_result, submitting
-from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from holdfast.office.bank.files.signing import find_file_to_sign
 from holdfast.office.bank.files.take_commands import TakePayments
@@ -36,46 +36,19 @@ from infra.settings import read_schema
 from workers.banking.account_store import find_accounts_with_cash
 from workers.shops.store import is_bank
 
-app = typer.Typer(help="Manage bank accounts, files, profiles and connector keys.", no_args_is_help=True)
-key_app = typer.Typer(help="A bank connector's signing keys.", no_args_is_help=True)
-account_app = typer.Typer(
-    help="Your accounts at the banks: client money and operating accounts.", no_args_is_help=True
-)
-files_app = typer.Typer(
-    help="Payment files, status reports and statements exchanged with banks.", no_args_is_help=True
-)
-profile_app = typer.Typer(help="Bank profiles, which describe a bank's file formats.", no_args_is_help=True)
-app.add_typer(key_app, name="key")
-app.add_typer(account_app, name="account")
-app.add_typer(files_app, name="files")
-app.add_typer(profile_app, name="profile")
-lazy_command(key_app, "add", "holdfast.office.shops.keys.commands:AddBankKey")
-lazy_command(key_app, "expire", "holdfast.office.shops.keys.commands:ExpireBankKey")
-lazy_command(key_app, "revoke", "holdfast.office.shops.keys.commands:RevokeBankKey")
-lazy_command(account_app, "add", "holdfast.office.bank.accounts.commands:AddBankAccount")
-lazy_command(account_app, "assign", "holdfast.office.bank.accounts.commands:AssignCash")
-lazy_command(account_app, "end", "holdfast.office.bank.accounts.commands:EndBankAccount")
-lazy_command(account_app, "instructions", "holdfast.office.bank.accounts.commands:ChooseReceivingAccount")
-lazy_command(account_app, "payouts", "holdfast.office.bank.accounts.commands:ChoosePayoutAccount")
-lazy_command(account_app, "quiet", "holdfast.office.bank.accounts.commands:ConfirmQuietDays")
-lazy_command(files_app, "add", "holdfast.office.bank.files.adding_commands:AddBankFiles")
-lazy_command(files_app, "retry", "holdfast.office.bank.files.commands:RetryBankFile")
-lazy_command(files_app, "read-anyway", "holdfast.office.bank.files.repeat_commands:ReadBankFileAnyway")
-lazy_command(files_app, "dismiss", "holdfast.office.bank.files.commands:DismissBankFile")
-lazy_command(files_app, "cancel", "holdfast.office.bank.files.commands:CancelHeldPayments")
-lazy_command(files_app, "left-out", "holdfast.office.bank.files.left_out_commands:FailLeftOutPayments")
-lazy_command(files_app, "resolve", "holdfast.office.bank.files.commands:ResolveBankFile")
-lazy_command(files_app, "discard", "holdfast.office.bank.files.commands:DiscardBankFile")
-lazy_command(files_app, "review", "holdfast.office.bank.files.debit_commands:ReviewPayees")
-lazy_command(files_app, "confirm", "holdfast.office.bank.files.bank_list_commands:ConfirmBankList")
-lazy_command(files_app, "lost", "holdfast.office.bank.files.commands:DeclareFilesLost")
+BANK_GROUP = Group("bank", "Manage bank accounts, files, profiles and connector keys.")
+BANK_KEY_GROUP = Group("bank key", "A bank connector's signing keys.")
+BANK_ACCOUNT_GROUP = Group("bank account", "Your accounts at the banks: client money and operating accounts.")
+BANK_FILES_GROUP = Group("bank files", "Payment files, status reports and statements exchanged with banks.")
+BANK_PROFILE_GROUP = Group("bank profile", "Bank profiles, which describe a bank's file formats.")
+
 
 FileArgument = Annotated[
     str, typer.Argument(metavar="FILE", help="The file name, as `bank files list` shows it.")
 ]
 
 
-@app.command("broker-user")
+@subcommand("bank broker-user")
 @example("house --password-file bank.password")
 def print_broker_user(
     bank: BankArgument,
@@ -95,7 +68,7 @@ def print_broker_user(
     print_json(permission_definitions([user], vhost, passwords))
 
 
-@key_app.command("list")
+@subcommand("bank key list")
 @example("house")
 def list_keys(bank: BankArgument, *, json: JsonOption = False) -> None:
     """List a bank's keys. Secrets are never shown."""
@@ -106,7 +79,7 @@ def list_keys(bank: BankArgument, *, json: JsonOption = False) -> None:
     print_result(keys, as_json=json)
 
 
-@account_app.command("list")
+@subcommand("bank account list")
 @example("--as-of 2026-12-01T00:00:00Z")
 def list_accounts(as_of: AsOfOption = None, *, json: JsonOption = False) -> None:
     """
@@ -138,7 +111,7 @@ def list_accounts(as_of: AsOfOption = None, *, json: JsonOption = False) -> None
     )
 
 
-@files_app.command("list")
+@subcommand("bank files list")
 @example("--limit 10")
 def list_files(*, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """List the latest payment files sent to the bank, and the files received, with the reason if refused."""
@@ -156,7 +129,7 @@ def list_files(*, limit: LimitOption = 100, json: JsonOption = False) -> None:
     )
 
 
-@files_app.command("take")
+@subcommand("bank files take")
 @example("payment-files")
 def take_files(
     folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="Where to save the files; it is created.")],
@@ -223,7 +196,7 @@ def _warn_signer(taken: TakenFile) -> None:
         print_line(f"its execution day, {taken.execution_day}, has passed: add the statement, or resend it")
 
 
-@files_app.command("show")
+@subcommand("bank files show")
 @example("HFNR6JLFHCQEWMJW")
 def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
     """Show a file's payments and their status, or the statements or settlements that it contains."""
@@ -285,7 +258,7 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
     )
 
 
-@profile_app.command("check")
+@subcommand("bank profile check")
 @example("examples/banks/german.toml")
 def check_profile(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="The profile (a TOML file).")],

@@ -20,6 +20,7 @@ from accounting.journal.chain import Coverage, read_coverage
 from accounting.operators.store import find_weak_points
 from accounting.retention.archive import list_files
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line, print_table, progress
 from holdfast.environment import Environment
@@ -42,6 +43,7 @@ class _Outcome:
         return all(finding.ok for finding in self.findings)
 
 
+@subcommand("audit")
 @example("--archive /var/lib/holdfast/archive")
 def audit(
     *,

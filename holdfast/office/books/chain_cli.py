@@ -16,6 +16,7 @@ from accounting.actions.result import Table
 from accounting.errors import FAILED, BadUsage
 from accounting.journal.chain import HEADS_AT_ONCE, find_links, find_signed_heads
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import Printed, print_json, print_line
 from holdfast.environment import Environment
@@ -25,14 +26,12 @@ from infra.documents import as_json_text, json_chunks
 from infra.files import BadText, read_text, stream_lines
 from infra.keys.own import find_all_public_signing_keys
 
+CHAIN_GROUP = Group("chain", "Detect tampering with the ledger's history, using a signed hash chain.")
+
 _PROBLEMS_IN_MEMORY_BYTES: Final = 16 << 20
 
-app = typer.Typer(
-    help="Detect tampering with the ledger's history, using a signed hash chain.", no_args_is_help=True
-)
 
-
-@app.command("heads")
+@subcommand("chain heads")
 def show_heads(*, json: JsonOption = False) -> None:
     """
     List the signed hashes of the ledger's history, which later prove that it was not altered.
@@ -84,7 +83,7 @@ def _as_table(pages: Iterable[list[SignedHead]]) -> Iterator[str]:
     yield "\n"
 
 
-@app.command("verify")
+@subcommand("chain verify")
 @example("--against heads.jsonl")
 def verify(
     *,

@@ -14,6 +14,7 @@ from accounting.actions.fields import read_instant
 from accounting.actions.policy import Resource
 from accounting.errors import BadUsage, unknown
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     AsOfOption,
     JsonOption,
@@ -33,7 +34,8 @@ from ledger.ids import ShopId
 from workers.query.listing.exports import Export, prepare_export
 from workers.shops.store import is_shop
 
-app = typer.Typer(help="Write reports for accountants, as CSV in major units.", no_args_is_help=True)
+REPORT_GROUP = Group("report", "Write reports for accountants, as CSV in major units.")
+RETENTION_GROUP = Group("retention", "Archive and delete old events and messages.")
 
 
 def _local_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's own type
@@ -50,7 +52,7 @@ def _read_local(name: str, text: str, zone: tzinfo) -> datetime:
     return moment if ":" in text else moment.replace(tzinfo=zone)
 
 
-@app.command("month")
+@subcommand("report month")
 @example("2026-12 --shop acme")
 def report_month(
     typed: Annotated[str, typer.Argument(metavar="MONTH", help="A month such as 2026-12, in UTC.")],
@@ -67,7 +69,7 @@ def report_month(
         _write(read_month(connection, shop, month).as_export(), as_json=json)
 
 
-@app.command("sellers")
+@subcommand("report sellers")
 @example("--shop acme --year 2026 --by month --time-zone Europe/Berlin")
 def report_sellers(
     shop: ShopOption,
@@ -105,7 +107,7 @@ def report_sellers(
         _write(reports.report_sellers(connection, [shop], start, end, by=by, zone=zone), as_json=json)
 
 
-@app.command("trial-balance")
+@subcommand("report trial-balance")
 @example("--bank-day 2026-11-30 --net-chargebacks")
 def report_trial_balance(
     as_of: AsOfOption = None,
@@ -148,7 +150,7 @@ def _period_option(name: str, meaning: str) -> Any:  # noqa: ANN401 - typer's ow
     return typer.Option(name, help=help_, parser=_parse_with_offset, metavar="TIME")
 
 
-@app.command("journal")
+@subcommand("report journal")
 @example("--shop acme --from 2026-11-01T00:00:00Z --to 2026-12-01T00:00:00Z")
 def report_journal(
     start: Annotated[datetime | None, _period_option("--from", "Start of the period, inclusive")] = None,

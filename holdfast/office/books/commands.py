@@ -18,6 +18,7 @@ class SignEvidence(Disclosure):
     policy = Policy(
         "safeguarding evidence", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
     )
+    has_subcommand = False
 
     day: Annotated[fields.Day | None, Option(help="The business day; default: the last recorded.")] = None
 

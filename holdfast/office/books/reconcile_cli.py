@@ -15,6 +15,7 @@ from accounting.reconciliation.store import (
     find_operating_accounts,
 )
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption, external_id, parse_day
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
@@ -26,6 +27,7 @@ RecordsOption = Annotated[
 ]
 
 
+@subcommand("reconcile")
 @example("--day 2026-11-23")
 def reconcile(
     account: Annotated[

@@ -14,6 +14,7 @@ from accounting.day_close.evidence import Evidence, NoEvidence, find_faults, sig
 from accounting.day_close.store import DayRecordKind, find_day_records
 from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption, parse_day
 from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.cli.running import submitting
@@ -36,6 +37,7 @@ BusinessDayOption = Annotated[
 ]
 
 
+@subcommand("safeguarding")
 @example("--day 2026-11-23 --evidence evidence")
 def safeguarding(
     day: BusinessDayOption = None,

@@ -7,9 +7,9 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import GivenShop, JsonOption, LimitOption, owner_id
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.subcommands import lazy_command, lazy_function
 from holdfast.environment import Environment
 from holdfast.office.cards.overcharges import find_overcharges
 from workers.query.receipts.settlements import (
@@ -19,17 +19,12 @@ from workers.query.receipts.settlements import (
     find_settlements,
 )
 
+PROVIDER_GROUP = Group("provider", "Payment providers for card payments, and their settlements.")
+
 _ShopOption = Annotated[GivenShop | None, typer.Option("--shop", help="Only this shop.", callback=owner_id)]
 
-app = typer.Typer(help="Payment providers for card payments, and their settlements.", no_args_is_help=True)
-lazy_command(app, "add", "holdfast.office.cards.commands:AddProvider")
-lazy_command(app, "match", "holdfast.office.cards.commands:MatchSettlement")
-lazy_command(app, "resolve", "holdfast.office.cards.commands:ResolveLine")
-lazy_command(app, "correct", "holdfast.office.cards.loss_commands:CorrectCardOrder")
-lazy_function(app, "fetch", "holdfast.office.cards.fetch_cli:fetch_reports")
 
-
-@app.command("list")
+@subcommand("provider list")
 @example("--shop acme")
 def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> None:
     """List the registered payment providers."""
@@ -54,7 +49,7 @@ def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> Non
     )
 
 
-@app.command("settlements")
+@subcommand("provider settlements")
 @example("--shop acme")
 def list_settlements(*, shop: _ShopOption = None, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """List providers' settlements with their state and bank entry, newest first."""
@@ -87,7 +82,7 @@ def _suggest(settlement: ListedSettlement) -> str:
     return f"perhaps {' or '.join(settlement.candidates)}" if settlement.candidates else ""
 
 
-@app.command("lines")
+@subcommand("provider lines")
 @example("--shop acme")
 def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """
@@ -120,7 +115,7 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
     )
 
 
-@app.command("overcharges")
+@subcommand("provider overcharges")
 @example("--shop acme")
 def list_overcharges(*, shop: _ShopOption = None, json: JsonOption = False) -> None:
     """

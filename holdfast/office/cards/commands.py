@@ -61,7 +61,7 @@ class AddProvider(Command):
     """
     Register a shop's account at a card payment provider, or change its format, paying account or text.
 
-    Each account needs a name of its own, such as acme-stripe. Needs two operators in production.
+    Each account needs a name of its own, such as acme-stripe.
     """
 
     policy = Policy("provider add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
@@ -139,7 +139,7 @@ def _lock_entry(context: Context, bank_id: str, statement_line: str, shop_id: Sh
 
 class MatchSettlement(Command):
     """
-    Match a provider's settlement report to its bank statement entry by hand. Needs two operators.
+    Match a provider's settlement report to its bank statement entry by hand.
 
     Omit ENTRY if the provider has paid nothing because negative settlements offset this one exactly. Use
     --from-shop if its payout failed or went to another account, or if it repeats a failed payout that has
@@ -263,7 +263,7 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
 
 class ResolveLine(Command):
     """
-    Book lines of a provider's settlement report that could not be matched. Needs two operators.
+    Book lines of a provider's settlement report that could not be matched.
 
     With --order, the line is applied to that order, and refused if it does not fit. With --to-shop, its
     amount is added to or deducted from the shop's platform balance. --all --to-shop does that for each of the
@@ -437,7 +437,7 @@ class ResolveLine(Command):
 
 class BookDeposit(Command):
     """
-    Book an incoming transfer as a shop's deposit for card processing fees. Needs two operators.
+    Book an incoming transfer as a shop's deposit for card processing fees.
 
     It is added to the shop's fee balance, from which payment providers' fees are paid. If ENTRY is a debit,
     such as the reversal of a deposit, it is deducted from that balance.

@@ -16,6 +16,7 @@ from accounting.actions.policy import Resource
 from accounting.errors import BadUsage, CommandFailed
 from banks.settlements.fetching import FetchFailed, fetching
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption, owner_id
 from holdfast.cli.output import print_json, print_line
 from holdfast.environment import Environment
@@ -36,6 +37,7 @@ class FetchedProvider(StrEnum):
 _URLS = {FetchedProvider.STRIPE: "https://api.stripe.com", FetchedProvider.ADYEN: "https://ca-live.adyen.com"}
 
 
+@subcommand("provider fetch")
 @example("acme-stripe --format stripe --since 2026-11-01 --into in --key-file stripe.key")
 def fetch_reports(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The provider's name.", callback=owner_id)],

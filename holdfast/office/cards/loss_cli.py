@@ -2,22 +2,20 @@
 
 from dataclasses import asdict
 
-import typer
-
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.listing import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import JsonOption, LimitOption, OptionalShopOption
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from holdfast.office.cards.unnamed_losses import find_unnamed_losses
 
-app = typer.Typer(help="Assign a card order's refund or chargeback to sellers.", no_args_is_help=True)
+LOSS_GROUP = Group("loss", "Assign a card order's refund or chargeback to sellers.")
 
 
-@app.command("list")
+@subcommand("loss list")
 @example("--shop acme")
 def list_losses(
     shop: OptionalShopOption = None,
@@ -41,8 +39,3 @@ def list_losses(
         ],
     )
     print_paging_hint(len(losses), limit=limit, offset=offset)
-
-
-lazy_command(app, "assign", "holdfast.office.cards.loss_commands:AssignLoss")
-lazy_command(app, "withdraw", "holdfast.office.cards.loss_commands:WithdrawLoss")
-lazy_command(app, "dismiss", "holdfast.office.cards.loss_commands:DismissLoss")

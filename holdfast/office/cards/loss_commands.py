@@ -41,7 +41,7 @@ from workers.refusals import Refused
 
 class CorrectCardOrder(Command):
     """
-    Book an order that `provider overcharges` lists by its totals. Needs two operators.
+    Book an order that `provider overcharges` lists by its totals.
 
     Its sellers get back what they bore twice. If the shop has compensated them already, read "Card orders
     that were charged twice" in the runbook first.
@@ -138,7 +138,7 @@ class _LossCommand(Command):
 
 class AssignLoss(_LossCommand):
     """
-    Name the sellers who bear a refund or chargeback of a card order. Needs two operators.
+    Name the sellers who bear a refund or chargeback of a card order.
 
     It causes no loss, and moves one that the provider has already deducted. That can create a debt. If the
     shop has not yet sent a notice of the case with this id, its notices will be ignored.
@@ -173,7 +173,7 @@ class AssignLoss(_LossCommand):
 
 class WithdrawLoss(_LossCommand):
     """
-    Withdraw the assignment of a loss, because its dispute is won or it was a mistake. Needs two operators.
+    Withdraw the assignment of a loss, because its dispute is won or it was a mistake.
 
     Its sellers keep bearing the loss until the provider reverses it, or another assignment takes it over.
     """

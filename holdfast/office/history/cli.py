@@ -12,6 +12,7 @@ from accounting.actions.result import command_line, moment
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed, unknown
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
@@ -69,6 +70,7 @@ CaseOption = Annotated[
 ]
 
 
+@subcommand("trace")
 @example("--shop acme --order o-1")
 def trace(
     shop: OptionalShopOption = None,

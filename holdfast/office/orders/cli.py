@@ -10,6 +10,7 @@ from accounting.actions.policy import Resource
 from accounting.amounts import Amount, common_currency, money
 from accounting.errors import BadUsage
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.listing import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import (
     JsonOption,
@@ -32,7 +33,12 @@ from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import OrderStatus
 
+ORDER_GROUP = Group(
+    "order", "List and find orders, cancel unpaid ones, record deliveries, and end postponements."
+)
 
+
+@subcommand("order find")
 @example("--buyer b-7 --amount '12.50 EUR'")
 def find(
     shop: OptionalShopOption = None,
@@ -125,6 +131,7 @@ def _describe_found(order: OrderStatus) -> dict[str, object]:
     }
 
 
+@subcommand("order list")
 @example("acme --seller s-1 --waits-for no_credit")
 def list_orders(
     shop: ShopArgument,
@@ -174,6 +181,7 @@ def list_orders(
         print_line(f"there are more: --after {page.next[0]}")
 
 
+@subcommand("order undelivered")
 @example("--shop acme")
 def list_undelivered(
     shop: OptionalShopOption = None,

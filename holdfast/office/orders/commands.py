@@ -19,7 +19,7 @@ from schemas.outgoing import CancellationRejected
 
 class CancelOrder(DecisionForShop):
     """
-    Cancel an order that was never paid, or whose whole payment was reversed. Needs two operators.
+    Cancel an order that was never paid, or whose whole payment was reversed.
 
     Its open holds, disputes and unpaid refunds end, and the shop gets order.closed. Holds that are already
     released stay as they are. A payment that arrives later stays in suspense.

@@ -28,7 +28,7 @@ _SHOWN: Final = 20
 
 class RecordDeliveries(Command):
     """
-    Record that orders were delivered, on behalf of a shop that does not report it. Needs two operators.
+    Record that orders were delivered, on behalf of a shop that does not report it.
 
     A full protection period starts at the approval, and the shop gets hold.scheduled. The shop may be closed
     or suspended. A delivery cannot be undone. Shares that await no delivery are left alone.

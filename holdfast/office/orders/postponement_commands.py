@@ -24,7 +24,7 @@ _SHOWN: Final = 20
 
 class EndPostponement(Command):
     """
-    End the postponed delivery of one order, or of all that were postponed since a time. Needs two operators.
+    End the postponed delivery of one order, or of all that were postponed since a time.
 
     The delivery's deadline is then now, or after the shop's --delivery-days if that is later. The shop gets
     postponement.ended, and can postpone again unless its --postpone-days are 0.

@@ -1,22 +1,17 @@
 """`holdfast releases`: pause and resume the release of holds."""
 
-import typer
-
 from accounting.actions.policy import Resource
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
-from holdfast.office.orders.release_commands import EVERY_SHOP, PauseReleases, ResumeReleases
+from holdfast.office.orders.release_commands import EVERY_SHOP
 from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 
-app = typer.Typer(help="Pause and resume the release of holds.", no_args_is_help=True)
-
-add_command(app, "pause", PauseReleases)
-add_command(app, "resume", ResumeReleases)
+RELEASES_GROUP = Group("releases", "Pause and resume the release of holds.")
 
 
-@app.command("status")
+@subcommand("releases status")
 def status(*, json: JsonOption = False) -> None:
     """Show the pauses and outages that delay releases now, and until when."""
     with Environment(Resource.DATABASE).reading() as connection:

@@ -2,31 +2,24 @@
 
 from dataclasses import asdict
 
-import typer
-
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.listing import require_shop
 from holdfast.cli.options import JsonOption, OptionalShopOption, SellerOption
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
-from holdfast.office.payouts.pause_commands import EVERY_SHOP, PausePayouts, ResumePayouts
+from holdfast.office.payouts.pause_commands import EVERY_SHOP
 from workers.payout.gate.decisions import GateReason
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.pauses.store import PayoutPause, find_data_loss_stops, find_pauses
 
-app = typer.Typer(
-    help="Pause and resume the submission of payouts and refunds to the bank.", no_args_is_help=True
-)
-
-add_command(app, "pause", PausePayouts)
-add_command(app, "resume", ResumePayouts)
+PAYOUTS_GROUP = Group("payouts", "Pause and resume the submission of payouts and refunds to the bank.")
 
 
-@app.command("list")
+@subcommand("payouts list")
 @example("--shop acme")
 def list_unsent(
     shop: OptionalShopOption = None, seller: SellerOption = None, *, json: JsonOption = False
@@ -65,7 +58,7 @@ def list_unsent(
         )
 
 
-@app.command("status")
+@subcommand("payouts status")
 def status(*, json: JsonOption = False) -> None:
     """Show what stops payouts: for which shops, since when, by whom and why, and how to end it."""
     with Environment(Resource.DATABASE).reading() as connection:

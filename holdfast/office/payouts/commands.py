@@ -185,7 +185,7 @@ class _ReviewWithdrawal(Command):
 
 class ApproveWithdrawal(_ReviewWithdrawal):
     """
-    Approve a withdrawal that is in manual review. Two operators must each run this.
+    Approve a withdrawal that is in manual review.
 
     Each run prints the withdrawal's warnings. On a terminal, and without --json, it asks about them first. If
     one arises after the first operator's run, the approval must be proposed again.
@@ -274,7 +274,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
 
 class RejectWithdrawal(_ReviewWithdrawal):
     """
-    Reject an unsent withdrawal and return its money to the seller. Two operators must each run this.
+    Reject an unsent withdrawal and return its money to the seller.
 
     The first operator's rejection already stops the withdrawal from continuing automatically. It then waits
     for two operators to agree, even if that proposal is rejected or expires.
@@ -330,7 +330,7 @@ def _release(work: UnitOfWork, approved: store.Withdrawal) -> str:
 
 class ResolveWithdrawal(ResolveInstruction):
     """
-    Record whether a payout was paid, when the bank has sent no final status. Needs two operators.
+    Record whether a payout was paid, when the bank has sent no final status.
 
     Get the bank's answer in writing first. With --not-paid, the seller can withdraw the money again. The
     payout is never resent. Holdfast queries the bank for 90 more days and books any later status.

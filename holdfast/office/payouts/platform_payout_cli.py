@@ -1,18 +1,16 @@
 """`holdfast shop destination` and `holdfast shop payout`: pay out a shop's platform balance."""
 
-import typer
-
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.errors import unknown
 from accounting.journal.platform_balance import find_platform_balance
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     JsonOption,
     ShopArgument,
 )
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from ledger.accounts import NO_SELLER
 from workers.payout.identity.destinations import store as seller_store
@@ -23,20 +21,13 @@ from workers.payout.transfers.store import (
 )
 from workers.shops.store import is_shop
 
-destination_app = typer.Typer(
-    help="Manage the bank accounts to which a shop's fees are paid out.", no_args_is_help=True
+SHOP_DESTINATION_GROUP = Group(
+    "shop destination", "Manage the bank accounts to which a shop's fees are paid out."
 )
-payout_app = typer.Typer(
-    help="Pay a shop its fees and the money clawed back from its sellers.", no_args_is_help=True
-)
-lazy_command(destination_app, "add", "holdfast.office.payouts.destination_commands:AddShopDestination")
-lazy_command(payout_app, "propose", "holdfast.office.payouts.platform_payout_commands:ProposeShopPayout")
-lazy_command(payout_app, "approve", "holdfast.office.payouts.platform_payout_commands:ApproveShopPayout")
-lazy_command(payout_app, "reject", "holdfast.office.payouts.platform_payout_commands:RejectShopPayout")
-lazy_command(payout_app, "resolve", "holdfast.office.payouts.platform_payout_commands:ResolveShopPayout")
+SHOP_PAYOUT_GROUP = Group("shop payout", "Pay a shop its fees and the money clawed back from its sellers.")
 
 
-@destination_app.command("list")
+@subcommand("shop destination list")
 @example("acme")
 def list_destinations(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """List a shop's payout accounts, masked."""
@@ -56,7 +47,7 @@ def list_destinations(shop: ShopArgument, *, json: JsonOption = False) -> None:
     )
 
 
-@payout_app.command("list")
+@subcommand("shop payout list")
 @example("acme")
 def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """List a shop's payouts, and show how much of its fees and clawed-back money can be paid out."""

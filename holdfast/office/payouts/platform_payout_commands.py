@@ -198,7 +198,7 @@ class ApproveShopPayout(_ShopPayoutCommand):
 
 
 class RejectShopPayout(_ShopPayoutCommand):
-    """Reject a shop payout that is proposed, or approved but not sent yet. Needs no second operator."""
+    """Reject a shop payout that is proposed, or approved but not sent yet."""
 
     policy = Policy("shop payout reject", Approval.ONE, second_call=_CHECKER)
     example = "acme fees-11 --why 'ticket 4711'"
@@ -234,7 +234,7 @@ class RejectShopPayout(_ShopPayoutCommand):
 
 
 class ResolveShopPayout(ResolveInstruction):
-    """Record whether a shop payout was paid, when the bank sends no final status. Needs two operators."""
+    """Record whether a shop payout was paid, when the bank sends no final status."""
 
     policy = resolution_policy("shop payout end")
     example = "acme fees-11 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"

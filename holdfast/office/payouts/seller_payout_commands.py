@@ -157,7 +157,7 @@ class _SellerPayoutCommand(Command):
 
 class AddSellerDestination(Command):
     """
-    Register a bank account for a closed shop's seller who has money but no usable one. Needs two operators.
+    Register a bank account for a closed shop's seller who has money but no usable one.
 
     Confirm the account with the seller first. If the seller has a verified name, it must be the holder. Only
     `holdfast seller payout propose` can pay to it, and its notice to the shop shows the masked number.
@@ -295,7 +295,7 @@ class ApproveSellerPayout(_SellerPayoutCommand):
 
 
 class RejectSellerPayout(_SellerPayoutCommand):
-    """Reject a proposed seller payout. Needs no second operator."""
+    """Reject a proposed seller payout."""
 
     policy = Policy("seller payout reject", Approval.ONE, second_call=_CHECKER)
     example = "acme s-1 --destination d-1"

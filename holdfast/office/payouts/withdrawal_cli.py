@@ -8,6 +8,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.listing import OffsetOption, print_paging_hint, with_reason
 from holdfast.cli.options import (
     JsonOption,
@@ -22,6 +23,8 @@ from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, NOT_CHEC
 from workers.query.listing.lists import ByTime, ListFilter
 from workers.query.records.status import WithdrawalStatus
 from workers.query.records.withdrawals import WITHDRAWALS
+
+WITHDRAWAL_GROUP = Group("withdrawal", "List, review and resolve sellers' withdrawals.")
 
 
 class WithdrawalChoice(StrEnum):
@@ -39,6 +42,7 @@ class WithdrawalChoice(StrEnum):
     ALL = "all"
 
 
+@subcommand("withdrawal list")
 @example("--shop acme --seller s-1 --state settled")
 def list_withdrawals(
     shop: OptionalShopOption = None,

@@ -42,7 +42,7 @@ from workers.payout.refunds.store import LockedRefund, lock_with_payment
 
 class CancelRefund(RefundCommand):
     """
-    Return the open amount of a card refund that the provider never paid to its sellers. Needs two operators.
+    Return the open amount of a card refund that the provider never paid to its sellers.
 
     Check at the provider first. If it deducts the amount after all, the sellers bear it as a chargeback.
     """

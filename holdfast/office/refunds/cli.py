@@ -7,6 +7,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     GivenShop,
     JsonOption,
@@ -14,22 +15,15 @@ from holdfast.cli.options import (
     owner_id,
 )
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment
 from ledger.states import RefundState
 from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS, Refund
 
-app = typer.Typer(help="List and request refunds, and resolve failed ones.", no_args_is_help=True)
-lazy_command(app, "retry", "holdfast.office.refunds.commands:RetryRefund")
-lazy_command(app, "settle", "holdfast.office.refunds.commands:SettleRefund")
-lazy_command(app, "cancel", "holdfast.office.refunds.card_commands:CancelRefund")
-lazy_command(app, "resolve", "holdfast.office.refunds.commands:ResolveRefund")
-lazy_command(app, "request", "holdfast.office.refunds.decision_commands:RequestRefund")
-lazy_command(app, "dismiss", "holdfast.office.refunds.card_commands:DismissCardRefund")
+REFUND_GROUP = Group("refund", "List and request refunds, and resolve failed ones.")
 
 
-@app.command("list")
+@subcommand("refund list")
 @example("--shop acme --state failed")
 def list_refunds(
     *,

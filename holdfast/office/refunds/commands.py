@@ -199,7 +199,7 @@ class SettleRefund(_FailedRefundCommand):
 
 
 class ResolveRefund(ResolveInstruction):
-    """Record whether a refund was paid, when the bank has sent no final status. Needs two operators."""
+    """Record whether a refund was paid, when the bank has sent no final status."""
 
     policy = resolution_policy("refund end")
     example = "acme r-1 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"

@@ -233,7 +233,7 @@ class _RefundingDecision(DecisionForShop):
 
 class ResolveDispute(_RefundingDecision):
     """
-    Decide a dispute on the shop's behalf. Needs two operators.
+    Decide a dispute on the shop's behalf.
 
     The amounts in --part are refunded to the buyer, and the sellers keep the rest. The first decision counts,
     whether it is the shop's or yours. The shop makes a card order's refund at the provider. A card case's
@@ -304,7 +304,7 @@ class ResolveDispute(_RefundingDecision):
 
 class RequestRefund(_RefundingDecision):
     """
-    Refund a buyer on the shop's behalf. Needs two operators.
+    Refund a buyer on the shop's behalf.
 
     It adds to the order's other refunds, so its approval fails if its sellers' amounts have changed since the
     proposal. If the shop has opened a dispute of only these sellers, resolve that instead. Holdfast pays a

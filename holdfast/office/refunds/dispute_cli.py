@@ -9,6 +9,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.listing import OffsetOption, print_paging_hint, require_shop, with_reason
 from holdfast.cli.options import (
     JsonOption,
@@ -22,6 +23,8 @@ from ledger.ids import SellerId
 from workers.query.listing.lists import ByTime, ListFilter
 from workers.query.records.disputes import DISPUTES, Dispute
 
+DISPUTE_GROUP = Group("dispute", "List disputes, and resolve them for a shop.")
+
 
 class DisputeChoice(StrEnum):
     """The values of `dispute list --state`."""
@@ -33,6 +36,7 @@ class DisputeChoice(StrEnum):
     ALL = "all"
 
 
+@subcommand("dispute list")
 @example("--shop acme --overdue")
 def list_disputes(
     shop: OptionalShopOption = None,

@@ -12,9 +12,9 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.errors import FAILED, CommandFailed
 from accounting.retention.erasure_list import read_erasures
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line, print_table
-from holdfast.cli.subcommands import lazy_command, lazy_function
 from holdfast.environment import Environment
 from holdfast.office.repair.erasures import LostErasure, find_lost_erasures
 from infra.postgres.states import LossState
@@ -25,17 +25,11 @@ from workers.recovery.restore_reconciliation import fetch_transfers, find_decisi
 from workers.recovery.store import find_last_received
 from workers.recovery.stream_gaps import REPUBLISH
 
-app = typer.Typer(help="Recover from data loss after a database restore or failover.", no_args_is_help=True)
-import_app = typer.Typer(
-    help="Book transfers that the bank made but a database restore lost.", no_args_is_help=True
+RECOVER_GROUP = Group("recover", "Recover from data loss after a database restore or failover.")
+RECOVER_IMPORT_GROUP = Group(
+    "recover import", "Book transfers that the bank made but a database restore lost."
 )
-app.add_typer(import_app, name="import")
-lazy_command(import_app, "payout", "holdfast.office.repair.commands:ImportPayout")
-lazy_command(import_app, "refund", "holdfast.office.repair.commands:ImportRefund")
-lazy_command(app, "declare", "holdfast.office.repair.commands:DeclareDataLoss")
-lazy_command(app, "resume", "holdfast.office.repair.commands:ResumeAfterDataLoss")
-lazy_command(app, "rebuild-rollup", "holdfast.office.repair.commands:RebuildRollup")
-lazy_function(app, "replay", "holdfast.office.repair.replay_cli:replay")
+
 
 _STATES: Final[Mapping[LossState, str]] = {
     LossState.OPEN: "not replayed yet",
@@ -47,7 +41,7 @@ _OF_EVENTS: Final = frozenset({DiscrepancyKind.EVENT_DISPLACED, DiscrepancyKind.
 _LONG: Final = _OF_EVENTS | {DiscrepancyKind.DECISION_LOST, DiscrepancyKind.DECISION_OVERTAKEN}
 
 
-@app.command("report")
+@subcommand("recover report")
 def report(*, json: JsonOption = False) -> None:
     """
     List what is still missing or inconsistent after a data loss; exits 1 if anything needs a decision.

@@ -11,6 +11,7 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.errors import FAILED, CommandFailed
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption, RequiredReasonOption, parse_instant
 from holdfast.cli.output import print_json, print_line
 from holdfast.cli.running import OperatorOption, print_result, submitting
@@ -50,6 +51,7 @@ GiveUpOption = Annotated[
 ]
 
 
+@subcommand("recover replay")
 @example("--since 2026-12-01T00:00:00Z --why 'ticket 4711'")
 def replay(
     why: RequiredReasonOption,

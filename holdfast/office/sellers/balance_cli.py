@@ -8,6 +8,7 @@ from accounting.amounts import money
 from accounting.errors import CommandFailed, unknown
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import AsOfOption, JsonOption, SellerOption, ShopOption
 from holdfast.cli.output import print_json, print_table
 from holdfast.environment import Environment
@@ -17,6 +18,7 @@ from workers.shops.store import is_seller, is_shop
 _PARTS = ("held", "available", "in_payout", "paid_out")
 
 
+@subcommand("balances")
 @example("--shop acme --seller s-1")
 def show_balances(
     shop: ShopOption, seller: SellerOption = None, as_of: AsOfOption = None, *, json: JsonOption = False

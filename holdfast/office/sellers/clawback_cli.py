@@ -8,20 +8,17 @@ from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.errors import unknown
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption, LimitOption, SellerOption, ShopOption
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
-from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
 from workers.escrow.clawbacks.store import ListedClawback, find_clawbacks
 from workers.shops.store import is_shop
 
-app = typer.Typer(help="Recover money that was already released to a seller.", no_args_is_help=True)
-add_command(app, "add", AddClawback)
-add_command(app, "undo", UndoClawback)
+CLAWBACK_GROUP = Group("clawback", "Recover money that was already released to a seller.")
 
 
-@app.command("list")
+@subcommand("clawback list")
 @example("--shop acme --seller s-1")
 def list_clawbacks(
     shop: ShopOption,

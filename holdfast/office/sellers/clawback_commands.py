@@ -207,7 +207,7 @@ class AddClawback(Command):
 
 
 class UndoClawback(Command):
-    """Reverse a `clawback add`: cancel the seller's debt first, and credit the rest. Needs two operators."""
+    """Reverse a `clawback add`: cancel the seller's debt first, and credit the rest."""
 
     policy = Policy("claim undo", Approval.TWO, "undoing a clawback")
     example = "c-1 --shop acme --why 'ticket 4711'"

@@ -13,6 +13,7 @@ from accounting.amounts import money
 from accounting.errors import CommandFailed, unknown
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     JsonOption,
     LimitOption,
@@ -25,7 +26,6 @@ from holdfast.cli.options import (
 )
 from holdfast.cli.output import Printed, print_json, print_line, print_table
 from holdfast.cli.running import submitting
-from holdfast.cli.subcommands import lazy_command
 from holdfast.environment import Environment, is_set
 from holdfast.office.payouts.facts import describe_account, describe_verdict
 from holdfast.office.sellers.clawback_cli import print_clawbacks
@@ -53,40 +53,19 @@ from workers.payout.withdrawals.reviews.decisions import utc
 from workers.query.sellers.balances import find_keys, read_balances
 from workers.shops.store import is_shop
 
+SELLER_GROUP = Group("seller", "Inspect sellers; manage their freezes, lockouts, passwords and limits.")
+SELLER_PAYOUT_GROUP = Group(
+    "seller payout", "Pay out to sellers of a closed shop, who can no longer request withdrawals."
+)
+SELLER_DESTINATION_GROUP = Group("seller destination", "Manage sellers' payout destinations (bank accounts).")
+
 # `holdfast clawback list` shows them all.
 _CLAWBACKS_SHOWN = 20
 _SELLERS_AT_ONCE = 500
 _PARTS = ("held", "available", "in_payout", "owed")
 
-app = typer.Typer(
-    help="Inspect sellers; manage their freezes, lockouts, passwords and limits.", no_args_is_help=True
-)
-payout_app = typer.Typer(
-    help="Pay out to sellers of a closed shop, who can no longer request withdrawals.", no_args_is_help=True
-)
-destination_app = typer.Typer(
-    help="Manage sellers' payout destinations (bank accounts).", no_args_is_help=True
-)
-lazy_command(app, "reset-password", "holdfast.office.sellers.password_commands:ResetPassword")
-lazy_command(app, "credit", "holdfast.office.sellers.credit_commands:CreditSeller")
-lazy_command(app, "freeze", "holdfast.office.sellers.commands:FreezeSeller")
-lazy_command(app, "unfreeze", "holdfast.office.sellers.commands:UnfreezeSeller")
-lazy_command(app, "erase", "holdfast.office.sellers.erasure.commands:EraseSeller")
-lazy_command(app, "request-export", "holdfast.office.sellers.export_commands:RequestExport")
-lazy_command(app, "verify", "holdfast.office.sellers.verification_commands:VerifySeller")
-lazy_command(app, "unverify", "holdfast.office.sellers.verification_commands:UnverifySeller")
-lazy_command(app, "unlock", "holdfast.office.sellers.password_commands:UnlockSeller")
-lazy_command(app, "limits", "holdfast.office.payouts.limit_commands:ChangeSellerLimits")
-lazy_command(payout_app, "propose", "holdfast.office.payouts.seller_payout_commands:ProposeSellerPayout")
-lazy_command(payout_app, "approve", "holdfast.office.payouts.seller_payout_commands:ApproveSellerPayout")
-lazy_command(payout_app, "reject", "holdfast.office.payouts.seller_payout_commands:RejectSellerPayout")
-lazy_command(destination_app, "add", "holdfast.office.payouts.seller_payout_commands:AddSellerDestination")
-lazy_command(destination_app, "remove", "holdfast.office.sellers.commands:RemoveDestination")
-app.add_typer(payout_app, name="payout")
-app.add_typer(destination_app, name="destination")
 
-
-@app.command("list")
+@subcommand("seller list")
 @example("acme --currency EUR --owing")
 def list_sellers(
     shop: ShopArgument,
@@ -144,7 +123,7 @@ class _SellerReport:
     schedules: list[Schedule]
 
 
-@app.command("show")
+@subcommand("seller show")
 @example("acme s-1")
 def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
     """Show a seller's balances, debts, wrong passwords, lockout, passkey, masked accounts and schedules."""
@@ -285,7 +264,7 @@ def _print_balances(balances: list[SellerBalance]) -> None:
     )
 
 
-@app.command("names")
+@subcommand("seller names")
 @example("acme s-1")
 def compare_names(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
     """
@@ -305,7 +284,7 @@ def compare_names(shop: ShopArgument, seller: SellerArgument, *, json: JsonOptio
         print_line(f"holder of {account['destination_id']} ({account['account']}): {account['holder_name']}")
 
 
-@app.command("export")
+@subcommand("seller export")
 @example("acme s-1")
 def export_seller(
     shop: ShopArgument,
@@ -345,7 +324,7 @@ def export_seller(
             output.write(part)
 
 
-@destination_app.command("list")
+@subcommand("seller destination list")
 @example("acme --since 2027-01-15")
 def list_added_accounts(
     shop: ShopArgument,
@@ -373,7 +352,7 @@ def list_added_accounts(
         print_table((*columns, "frozen"), rows)
 
 
-@app.command("frozen")
+@subcommand("seller frozen")
 @example("--shop acme")
 def list_frozen(shop: OptionalShopOption = None, *, json: JsonOption = False) -> None:
     """List frozen sellers, with the time and reason of each freeze."""

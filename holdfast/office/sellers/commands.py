@@ -88,7 +88,7 @@ class FreezeSeller(Command):
 
 
 class UnfreezeSeller(EndsStop):
-    """Unfreeze a seller, so that their waiting payouts continue. Needs two operators."""
+    """Unfreeze a seller, so that their waiting payouts continue."""
 
     policy = Policy("seller unfreeze", Approval.TWO, "unfreezing a seller")
     example = "acme s-1 --why 'ticket 4711'"

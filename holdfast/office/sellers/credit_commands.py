@@ -24,7 +24,7 @@ from workers.escrow.credits.store import SellerCredit
 
 class CreditSeller(Command):
     """
-    Give a seller money from the shop's platform balance. Needs two operators.
+    Give a seller money from the shop's platform balance.
 
     It repays the seller's debt first, and the rest is withdrawable at once. Only that rest must be payable.
     It comes from clawed-back money first, and then from the shop's fees and deposits.

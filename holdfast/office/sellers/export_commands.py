@@ -24,7 +24,7 @@ _APPROVED: Final = "seller_export_approved"
 
 class RequestExport(Command):
     """
-    Ask to export a seller without the encryption key. Needs two operators.
+    Ask to export a seller without the encryption key.
 
     After the approval the requester, and nobody else, can run `holdfast seller export` for three days.
     """
@@ -62,6 +62,7 @@ class DecryptExport(Disclosure):
     policy = Policy(
         "seller export decrypt", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
     )
+    has_subcommand = False
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument

@@ -86,7 +86,7 @@ class UnlockSeller(EndsStop):
 
 class ResetPassword(Command):
     """
-    Let a seller who forgot their withdrawal password set a new one. Two operators must each run this.
+    Let a seller who forgot their withdrawal password set a new one.
 
     First have the shop confirm the seller's identity, and not by their login there. --event is the id of the
     seller's request, from the to-do list or `holdfast seller show`.

@@ -13,6 +13,7 @@ from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.account_statements import AccountStatement, final_from, read_statement
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import FromOption, JsonOption, OptionalShopOption, SellerOption, ToOption
 from holdfast.cli.output import Printed, print_json, print_line, print_table
 from holdfast.environment import Environment
@@ -37,6 +38,7 @@ class Format(StrEnum):
 FormatOption = Annotated[Format, typer.Option("--format", help="The output format.")]
 
 
+@subcommand("statement")
 @example("--shop acme --seller s-1 --from 2026-11-01T00:00:00Z --to 2026-12-01T00:00:00Z")
 def show_statement(
     start: FromOption,

@@ -41,7 +41,7 @@ class _RecordVerdict(Command):
 
 class VerifySeller(_RecordVerdict, EndsStop):
     """
-    Record that a seller's identity is verified, so that they can be paid. Needs two operators.
+    Record that a seller's identity is verified, so that they can be paid.
 
     It does not lift a freeze. The last verified name is kept. If there is none, the first payout to each bank
     account needs manual review.

@@ -1,4 +1,4 @@
-"""The commands of `holdfast shop` that show one shop's keys, accounts and money."""
+"""`holdfast shop`: its groups, and the commands that show one shop's keys, accounts and money."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +14,7 @@ from accounting.amounts import money
 from accounting.errors import BadUsage, unknown
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     JsonOption,
     LimitOption,
@@ -39,10 +40,18 @@ from infra.rabbitmq.access import permission_definitions, shop_user
 from infra.settings import read_schema
 from ledger.ids import ShopId
 from workers.escrow.holds.exposure_store import find_exposed
-from workers.query.shops.shop_list import ListedShop, find_shops
 from workers.shops.store import is_shop
 
+SHOP_GROUP = Group("shop", "Manage shops: terms, keys, limits, payouts and closure.")
+SHOP_KEY_GROUP = Group("shop key", "A shop's signing keys.")
+SHOP_COLLECTION_GROUP = Group(
+    "shop collection", "Manage the accounts and reference prefixes that identify a shop's incoming transfers."
+)
+SHOP_PAGE_GROUP = Group("shop page", "The page on which a shop's sellers withdraw their money.")
+EVENTS_GROUP = Group("events", "Republish the events sent to a shop.")
 
+
+@subcommand("shop broker-user")
 @example("acme --scope orders --scope sellers --password-file acme.password")
 def print_broker_user(
     shop: ShopArgument,
@@ -67,6 +76,7 @@ def print_broker_user(
     print_json(permission_definitions([user], vhost, passwords))
 
 
+@subcommand("shop key list")
 @example("acme")
 def list_keys(
     shop: ShopArgument,
@@ -95,6 +105,7 @@ def _read_fingerprint(shop: ShopId, path: str) -> str:
     return key_fingerprint(key.public)
 
 
+@subcommand("shop collection list")
 @example("acme")
 def list_collection(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """List a shop's collection accounts and payment reference prefixes, including retired ones."""
@@ -103,6 +114,7 @@ def list_collection(shop: ShopArgument, *, json: JsonOption = False) -> None:
     print_result(owned, as_json=json)
 
 
+@subcommand("shop remaining")
 @example("acme")
 def show_remaining(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show what Holdfast still holds for a shop, its sellers and buyers, and what blocks its payout."""
@@ -139,6 +151,7 @@ class _CurrencyExposure:
     waiting: int
 
 
+@subcommand("shop exposure")
 @example("acme")
 def show_exposure(shop: ShopArgument, *, limit: LimitOption = 100, json: JsonOption = False) -> None:
     """
@@ -202,30 +215,3 @@ def _reading(shop: ShopId) -> Iterator[Connection]:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
         yield connection
-
-
-def list_shops(*, json: JsonOption = False) -> None:
-    """List all shops with their terms."""
-    with Environment(Resource.DATABASE).reading() as connection:
-        shops = find_shops(connection)
-    if json:
-        print_json([_describe_shop(shop) | shop.reported() for shop in shops])
-        return
-    rows = [
-        _describe_shop(shop) | {"reference_prefixes": ", ".join(shop.reference_prefixes)} for shop in shops
-    ]
-    columns = ("shop", "state", "days#", "funding", "fee bps#", "registered", "prefixes", "accounts#")
-    print_table(columns, [[*row.values()] for row in rows])
-
-
-def _describe_shop(shop: ListedShop) -> dict[str, object]:
-    return {
-        "shop": shop.shop_id,
-        "state": shop.state,
-        "protection_days": shop.protection_days,
-        "funding": shop.funding,
-        "fee_bps": shop.fee_bps,
-        "created_at": shop.created_at,
-        "reference_prefixes": shop.reference_prefixes,
-        "collection_accounts": shop.collection_accounts,
-    }

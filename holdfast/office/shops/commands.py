@@ -93,7 +93,7 @@ class ResumeShop(_EndsSuspension):
 
 class CloseShop(_EndsSuspension):
     """
-    Close a shop to new orders; withdrawals, disputes and refunds continue. Needs two operators.
+    Close a shop to new orders; withdrawals, disputes and refunds continue.
 
     `holdfast shop remaining` shows the money that is still to be paid out.
     """

@@ -9,8 +9,6 @@ from dataclasses import replace
 from typing import Final, cast
 from uuid import UUID
 
-import typer
-
 from accounting.actions.fields import InputFile
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result, Table, moment
@@ -18,10 +16,11 @@ from accounting.errors import CommandFailed, unknown
 from holdfast.approvals.api import Operator
 from holdfast.approvals.describe import describe_pending
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import CustomCommand, Group, subcommand
 from holdfast.cli.options import JsonOption, ShopArgument
-from holdfast.cli.running import add_command, print_result, run, submitting
+from holdfast.cli.running import print_result, run, submitting
 from holdfast.environment import Environment
-from holdfast.office.shops.webhook_commands import RemoveWebhook, RetryWebhook, SendTestWebhook, SetWebhook
+from holdfast.office.shops.webhook_commands import SendTestWebhook, SetWebhook
 from holdfast.office.shops.webhooks import WebhookStatus, find_final_status, find_webhook
 from infra.postgres.states import ProposalState
 from ledger.ids import ShopId
@@ -29,7 +28,8 @@ from workers.shops.store import is_shop
 from workers.webhooks.decisions import REQUEST_SECONDS
 from workers.webhooks.store import count_processes
 
-app = typer.Typer(help="Deliver a shop's events to an HTTP endpoint.", no_args_is_help=True)
+SHOP_WEBHOOK_GROUP = Group("shop webhook", "Deliver a shop's events to an HTTP endpoint.")
+
 
 _SECRET_BYTES: Final = 32
 # A test event may have to wait for the requests in flight.
@@ -121,13 +121,11 @@ def _test(command: SendTestWebhook, *, operator: str | None, json: bool, **_: ob
     return print_result(result, as_json=json)
 
 
-add_command(app, "set", SetWebhook, runner=_set)
-add_command(app, "test", SendTestWebhook, runner=_test)
-add_command(app, "retry", RetryWebhook)
-add_command(app, "remove", RemoveWebhook)
+SET = CustomCommand(SetWebhook, runner=_set)
+TEST = CustomCommand(SendTestWebhook, runner=_test)
 
 
-@app.command("show")
+@subcommand("shop webhook show")
 @example("acme")
 def show_webhook(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show a shop's endpoint, its last status and its undelivered events. The secret is never shown."""

@@ -8,23 +8,19 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.actions.store import find_actions
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import (
     JsonOption,
     LimitOption,
     parse_instant,
 )
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
-from holdfast.office.staff.commands import AcceptChange
 
-app = typer.Typer(
-    help="Review the log of operator actions: who changed what, when and why.", no_args_is_help=True
-)
-add_command(app, "accept", AcceptChange)
+ACTIONS_GROUP = Group("actions", "Review the log of operator actions: who changed what, when and why.")
 
 
-@app.command("list")
+@subcommand("actions list")
 @example("--since 2026-12-01T00:00:00Z")
 def list_actions(
     *,

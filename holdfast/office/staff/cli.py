@@ -7,19 +7,15 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.operators import store
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
-from holdfast.office.staff.commands import AddOperator, RemoveOperator, SwitchProduction
 
-app = typer.Typer(help="Manage operators, their database logins and their roles.", no_args_is_help=True)
-add_command(app, "add", AddOperator)
-add_command(app, "remove", RemoveOperator)
-add_command(app, "production", SwitchProduction)
+OPERATOR_GROUP = Group("operator", "Manage operators, their database logins and their roles.")
 
 
-@app.command("list")
+@subcommand("operator list")
 @example("--all")
 def list_operators(
     *,

@@ -246,7 +246,7 @@ class SetApprovalLimit(EndsStop):
 
 class AcceptChange(Command):
     """
-    Accept a row that was edited directly in SQL, so that the audit stops failing on it. Needs two operators.
+    Accept a row that was edited directly in SQL, so that the audit stops failing on it.
 
     This applies to rows that control money movements, such as keys, limits and shop terms. The row's current
     values become the trusted ones, so check them first.

@@ -1,23 +1,18 @@
 """`holdfast limit`: the amounts above which an action needs a second operator."""
 
-import typer
-
 from accounting.actions.approval_limits_store import find_bounds
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_table
-from holdfast.cli.running import add_command
 from holdfast.environment import Environment
-from holdfast.office.staff.commands import SetApprovalLimit, kind_name
+from holdfast.office.staff.commands import kind_name
 
-app = typer.Typer(
-    help="Approval limits: the amounts above which a second operator must approve.", no_args_is_help=True
-)
-add_command(app, "set", SetApprovalLimit)
+LIMIT_GROUP = Group("limit", "Approval limits: the amounts above which a second operator must approve.")
 
 
-@app.command("list")
+@subcommand("limit list")
 def list_bounds(*, json: JsonOption = False) -> None:
     """List the amounts above which an action needs a second operator. `*` stands for all other currencies."""
     with Environment(Resource.DATABASE).reading() as connection:

@@ -15,6 +15,7 @@ from holdfast.approvals.api import Preview
 from holdfast.approvals.describe import describe_approval
 from holdfast.approvals.store import ShownProposal
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import connected
@@ -32,6 +33,7 @@ from holdfast.office.staff.proposal_records import Record
 from infra.postgres.states import ProposalState
 
 
+@subcommand("proposal show")
 @example("17")
 def show(
     proposal: ProposalArgument,

@@ -7,22 +7,21 @@ import typer
 from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.confirming import confirm_proposal
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption, LimitOption, WhyOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import OperatorOption, connected, print_outcome
-from holdfast.cli.subcommands import lazy_function
 from infra.postgres.states import ProposalState
 
-app = typer.Typer(
-    help="Review, approve and reject actions that need a second operator.", no_args_is_help=True
-)
+PROPOSAL_GROUP = Group("proposal", "Review, approve and reject actions that need a second operator.")
+
 
 ProposalArgument = Annotated[
     int, typer.Argument(metavar="N", min=1, help="The proposal number, as `proposal list` shows it.")
 ]
 
 
-@app.command("list")
+@subcommand("proposal list")
 @example("--all")
 def list_proposals(
     *,
@@ -56,10 +55,7 @@ def list_proposals(
     )
 
 
-lazy_function(app, "show", "holdfast.office.staff.preview_cli:show")
-
-
-@app.command("approve")
+@subcommand("proposal approve")
 @example("17")
 def approve(
     proposal: ProposalArgument,
@@ -89,7 +85,7 @@ def approve(
         raise typer.Exit(print_outcome(me, proposal, as_json=json))
 
 
-@app.command("reject")
+@subcommand("proposal reject")
 @example("17 --why 'ticket 4711'")
 def reject(
     proposal: ProposalArgument,

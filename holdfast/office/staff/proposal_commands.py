@@ -33,6 +33,7 @@ class ShowProposedAccount(Disclosure):
     policy = Policy(
         "proposal account", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
     )
+    has_subcommand = False
 
     proposal: _ProposalArgument
 
@@ -53,6 +54,7 @@ class ShowProposedEntries(Disclosure):
     policy = Policy(
         "proposal entries", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
     )
+    has_subcommand = False
     extra_seconds = AddBankFiles.extra_seconds
 
     proposal: _ProposalArgument

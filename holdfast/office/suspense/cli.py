@@ -1,4 +1,4 @@
-"""`holdfast suspense list`: bank credits and debits that match nothing."""
+"""`holdfast suspense` and `holdfast book`: bank credits and debits that match nothing."""
 
 from dataclasses import asdict
 from enum import StrEnum
@@ -10,6 +10,7 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import command_line
 from accounting.amounts import money
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.listing import OffsetOption, require_shop
 from holdfast.cli.options import (
     GivenShop,
@@ -21,6 +22,9 @@ from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
 from holdfast.office.suspense.lists import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 
+SUSPENSE_GROUP = Group("suspense", "Resolve bank credits and debits that match no order or transfer.")
+BOOK_GROUP = Group("book", "Book bank charges, interest, funding, write-offs and differences.")
+
 
 class EntryDirection(StrEnum):
     """The direction of a statement entry."""
@@ -29,6 +33,7 @@ class EntryDirection(StrEnum):
     DEBIT = "debit"
 
 
+@subcommand("suspense list")
 @example("--shop acme --kind credit")
 def list_suspense(
     *,

@@ -97,7 +97,7 @@ class AssignCredit(_MatchCommand):
 
 class AcceptCredit(_MatchCommand):
     """
-    Accept an underpayment or overpayment as the payment for an order. Needs two operators.
+    Accept an underpayment or overpayment as the payment for an order.
 
     An underpayment first reduces the order's unsent refunds, and the rest is taken from the shop's fees. An
     overpayment's surplus stays in suspense under the same entry; send it back with `suspense return`.
@@ -133,7 +133,7 @@ class AcceptCredit(_MatchCommand):
 
 class CombineCredits(Command):
     """
-    Match several incoming transfers to one order. Needs two operators.
+    Match several incoming transfers to one order.
 
     If together they fall short of the order's amount, the difference is taken from the shop's fees.
     """
@@ -217,7 +217,7 @@ class _SplittingCommand(_EntryCommand):
 
 class SplitCredit(_SplittingCommand):
     """
-    Match one incoming transfer to several orders. Needs two operators.
+    Match one incoming transfer to several orders.
 
     Each order gets its full amount, and what is left stays in suspense. If the bank reverses the transfer,
     every order loses its part.
@@ -264,7 +264,7 @@ class SplitCredit(_SplittingCommand):
 
 class RepayDebt(_SplittingCommand):
     """
-    Book an incoming transfer as repayment of a seller's debt. Needs two operators.
+    Book an incoming transfer as repayment of a seller's debt.
 
     Any amount above the debt stays in suspense; send it back with `suspense return`.
     """
@@ -309,7 +309,7 @@ class RepayDebt(_SplittingCommand):
 
 class ReturnCredit(_EntryCommand):
     """
-    Send an unmatched incoming transfer, or an overpayment's surplus, back to the payer. Needs two operators.
+    Send an unmatched incoming transfer, or an overpayment's surplus, back to the payer.
 
     Repeat the command to see the return's status. If the bank rejects it, the money goes back to suspense.
     """
@@ -337,7 +337,7 @@ class ReturnCredit(_EntryCommand):
 
 class UndoMatch(_EntryCommand):
     """
-    Undo the match of an incoming transfer to the wrong order. Needs two operators.
+    Undo the match of an incoming transfer to the wrong order.
 
     This is refused once any of the order's money has been released, refunded or charged back. All of the
     order's transfers go back to suspense, and none is matched to that order again automatically.
@@ -367,7 +367,7 @@ class UndoMatch(_EntryCommand):
 
 class ResolveDebit(_EntryCommand):
     """
-    Match a debit on the bank statement to the incoming transfer that it reverses. Needs two operators.
+    Match a debit on the bank statement to the incoming transfer that it reverses.
 
     The debit is then booked as a full or partial chargeback. With --no-reversal it stays in suspense, but no
     longer blocks orders that have its reference.
@@ -462,7 +462,7 @@ class _BookEntry(_EntryCommand):
 
 
 class BookCharge(_BookEntry):
-    """Book a statement entry as a bank charge. Needs two operators."""
+    """Book a statement entry as a bank charge."""
 
     policy = _booking("charge")
     example = "house 6b50d878-0000000003 --why 'ticket 4711'"
@@ -472,7 +472,7 @@ class BookCharge(_BookEntry):
 
 
 class BookInterest(_BookEntry):
-    """Book a statement entry as interest paid or received. Needs two operators."""
+    """Book a statement entry as interest paid or received."""
 
     policy = _booking("interest")
     example = "house 6b50d878-0000000003 --why 'ticket 4711'"
@@ -483,7 +483,7 @@ class BookInterest(_BookEntry):
 
 class WriteOffEntry(_BookEntry):
     """
-    Write off an unmatched statement entry as your own loss or income. Needs two operators.
+    Write off an unmatched statement entry as your own loss or income.
 
     It refuses the debit of an unknown transfer, which may be a payout that a restore has lost.
     """
@@ -520,7 +520,7 @@ class WriteOffEntry(_BookEntry):
 
 
 class BookFunding(_BookEntry):
-    """Book a statement entry as your company paying in or withdrawing its own money. Needs two operators."""
+    """Book a statement entry as your company paying in or withdrawing its own money."""
 
     policy = _booking("funding")
     example = "house 6b50d878-0000000003 --why 'ticket 4711'"
@@ -531,7 +531,7 @@ class BookFunding(_BookEntry):
 
 class BookDifference(_BookEntry):
     """
-    Book a statement entry as an unexplained difference. Needs two operators.
+    Book a statement entry as an unexplained difference.
 
     Also use it when the bank returns a payout with less than was sent; --borne-by says who covers the missing
     amount. If the bank sends no statement entries, give the payout's end-to-end id as ENTRY.

@@ -33,7 +33,7 @@ from workers.payout.transfers.decisions import ReportedEntry
 
 class MatchRefund(RefundCommand):
     """
-    Match a debit to the refund that you paid with it outside Holdfast. Needs two operators.
+    Match a debit to the refund that you paid with it outside Holdfast.
 
     A failed refund is settled with it, as by `refund settle`. If the debit was booked as something else, such
     as a charge, that booking is reversed. This sends no money.

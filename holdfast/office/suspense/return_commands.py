@@ -30,7 +30,7 @@ from workers.payout.transfers.life_cycle import CannotResolve, LifeCycle
 
 class MatchReturn(Command):
     """
-    Book an incoming transfer as the return of a payout or refund whose id the bank cut. Needs two operators.
+    Book an incoming transfer as the return of a payout or refund whose id the bank cut.
 
     `suspense list` shows the candidates. It is then booked like any return: a seller can withdraw the money
     again, and the shop is informed.
@@ -96,7 +96,7 @@ class MatchReturn(Command):
 
 class ResolveCreditReturn(ResolveInstruction):
     """
-    Record whether a `suspense return` was paid, when the bank has sent no final status. Needs two operators.
+    Record whether a `suspense return` was paid, when the bank has sent no final status.
 
     With --not-paid, the money goes back to the suspense account.
     """

@@ -40,7 +40,7 @@ def test_the_table_of_commands_is_up_to_date() -> None:
     page = PAGE.read_text()
     assert with_table(page) == page, "run `make contract` and commit what it writes"
     assert "| `holdfast doctor` |" in page
-    assert BY_CURRENT_NAME.keys() <= COMMANDS.keys(), "call `add_command` in holdfast/cli/commands/"
+    assert BY_CURRENT_NAME.keys() <= COMMANDS.keys(), "run `make contract`"
 
 
 def test_the_table_of_roles_is_up_to_date() -> None:

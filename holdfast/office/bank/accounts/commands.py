@@ -183,7 +183,7 @@ class AddBankAccount(_AccountCommand):
 
 class AssignCash(_AccountCommand):
     """
-    Attribute ledger cash that has no bank account to this account. Needs two operators.
+    Attribute ledger cash that has no bank account to this account.
 
     Use it for money that was booked before the account was registered; `bank account list` shows the amount.
     No money moves at the bank.
@@ -282,7 +282,7 @@ class EndBankAccount(_AccountCommand):
 
 class ChooseReceivingAccount(_AccountCommand):
     """
-    Make this the account that payment instructions name to buyers. Needs two operators.
+    Make this the account that payment instructions name to buyers.
 
     A bank account serves all shops in its currency. A shop's collection account replaces it for that shop.
     """

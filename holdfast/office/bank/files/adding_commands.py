@@ -25,7 +25,7 @@ _ADD_AGAIN: Final = "nothing is booked: add the file again"
 
 class AddBankFiles(Command):
     """
-    Add statements or status reports that you have exported from your online banking. Needs two operators.
+    Add statements or status reports that you have exported from your online banking.
 
     Nothing is booked until the second operator has compared them with their own login at the bank. The bank
     profile must have `bank.by_hand`.

@@ -43,7 +43,7 @@ class _Figures:
 
 class ConfirmBankList(Command):
     """
-    End the doubt after a data loss with the count and total of the bank's payment files. Needs two operators.
+    End the doubt after a data loss with the count and total of the bank's payment files.
 
     Take both from the bank's list of all payment files received since the time in `holdfast recover report`,
     including rejected, future-dated and held ones. A statement is not enough. If the figures differ from

@@ -71,7 +71,7 @@ class DismissBankFile(Command):
 
 class CancelHeldPayments(Command):
     """
-    Mark payments as failed that the bank has accepted or held, and will not make. Needs two operators.
+    Mark payments as failed that the bank has accepted or held, and will not make.
 
     This cancels nothing at the bank, and the money can be withdrawn again. So first get the bank's written
     confirmation that the order is deleted, and can no longer be signed. Stop the bank's client, and delete
@@ -169,7 +169,7 @@ def _joined(warnings: Iterable[str | None]) -> str | None:
 
 class ResolveBankFile(Command):
     """
-    Record whether the bank has a payment file whose outcome is unknown. Needs two operators.
+    Record whether the bank has a payment file whose outcome is unknown.
 
     If the bank has the file, or gets it later, `resend` or `cancel` can pay its payments twice. So first stop
     the bank's client, and delete the file from the client's own queue, or from the SFTP server's folder. Then
@@ -292,7 +292,7 @@ class ResolveBankFile(Command):
 
 class DiscardBankFile(Command):
     """
-    Give up a payment file that a stop caught before its upload. Needs two operators.
+    Give up a payment file that a stop caught before its upload.
 
     The file is never sent. Its stopped payments wait or are cancelled, and the others go into a new file.
     """
@@ -329,7 +329,7 @@ class DiscardBankFile(Command):
 
 class DeclareFilesLost(Command):
     """
-    Let the bank connector start although archived payment files are missing. Needs two operators.
+    Let the bank connector start although archived payment files are missing.
 
     The connector uses the files in its `kept` folder to avoid paying twice. Restore that folder first if you
     can: a payment recorded only in a lost file may be paid again.

@@ -35,7 +35,7 @@ _ACTIONS_READ: Final = 1_000
 
 class MatchFile(Command):
     """
-    Assign a debit that has none of our ids to the payment file that it paid. Needs two operators.
+    Assign a debit that has none of our ids to the payment file that it paid.
 
     Ask the bank which order it executed. The amount is no proof: an older file of the same amount may have
     been uploaded again. The payments settle, and one that operators have cancelled is booked as paid late.

@@ -49,7 +49,7 @@ class _Division:
 
 class FailLeftOutPayments(Command):
     """
-    Fail the payments that the signer left out of a file, and settle its others. Needs two operators.
+    Fail the payments that the signer left out of a file, and settle its others.
 
     Take them by payee from the bank's own order, and check that the bank has deleted them. The others must be
     debited, together or singly. The money can be withdrawn again, so a later debit is booked as paid late.

@@ -20,6 +20,7 @@ class ShowPayer(Disclosure):
     """Have the connector decrypt the name of a credit's payer, for an operator who may match that credit."""
 
     policy = Policy("suspense payer", Approval.ONE)
+    has_subcommand = False
     extra_seconds = payer_store.PATIENCE_SECONDS
 
     bank: fields.BankArgument

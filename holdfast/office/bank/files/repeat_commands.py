@@ -15,7 +15,7 @@ from holdfast.office.bank.files.commands import FileArgument
 
 class ReadBankFileAnyway(Command):
     """
-    Book a refused file whose entries differ from booked ones only in the bank's ids. Needs two operators.
+    Book a refused file whose entries differ from booked ones only in the bank's ids.
 
     Two transfers of 25.00 with one payer and text look like one that is reported twice. Count them in the
     bank's online banking first: every entry of the file that has a new id is booked.

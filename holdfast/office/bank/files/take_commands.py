@@ -62,6 +62,7 @@ class ShowPayees(ConnectorRequest):
     """Have the connector list a taken file's payees and accounts, for the operator who signs at the bank."""
 
     policy = Policy("bank files payees", Approval.ONE)
+    has_subcommand = False
 
     file: str
 

@@ -54,7 +54,7 @@ class BatchLists(TypedDict):
 
 class ApproveWithdrawalBatch(Command):
     """
-    Approve a shop's withdrawals that wait only for the shop's limit. Needs two operators.
+    Approve a shop's withdrawals that wait only for the shop's limit.
 
     Any that has another cause for review, or whose seller is frozen, in debt or has asked for a password
     reset, is left out and named. The proposal fixes the list, of at most 2,000 withdrawals. The approval

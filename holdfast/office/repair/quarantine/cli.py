@@ -11,22 +11,19 @@ from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command, print_result
+from holdfast.cli.running import print_result
 from holdfast.environment import Environment
 from holdfast.office.repair.quarantine import store
-from holdfast.office.repair.quarantine.commands import DiscardMessages, RecordKind, ReplayMessages, as_table
+from holdfast.office.repair.quarantine.commands import RecordKind, as_table
 from holdfast.office.repair.quarantine.store import RecordFilter
 from infra.postgres.states import RecordState
 
-_DEFAULT_LIMIT = 100
+QUARANTINE_GROUP = Group("quarantine", "Inspect, replay and discard messages that could not be processed.")
 
-app = typer.Typer(
-    help="Inspect, replay and discard messages that could not be processed.", no_args_is_help=True
-)
-add_command(app, "replay", ReplayMessages)
-add_command(app, "discard", DiscardMessages)
+_DEFAULT_LIMIT = 100
 
 
 class StateChoice(StrEnum):
@@ -41,7 +38,7 @@ class StateChoice(StrEnum):
 KindOption = Annotated[RecordKind | None, typer.Option("--kind", help="Only of this kind.")]
 
 
-@app.command("list")
+@subcommand("quarantine list")
 @example("--kind dead_letter")
 def list_records(
     *,
@@ -64,7 +61,7 @@ def list_records(
         print_line(f"showing the latest {limit}; raise --limit for more")
 
 
-@app.command("overflow")
+@subcommand("quarantine overflow")
 def show_overflow(*, json: JsonOption = False) -> None:
     """Count the messages dropped because the quarantine was full, by sender and reason."""
     with Environment(Resource.DATABASE).reading() as connection:
@@ -88,7 +85,7 @@ def show_overflow(*, json: JsonOption = False) -> None:
     )
 
 
-@app.command("show")
+@subcommand("quarantine show")
 @example("01a214cf-6e49-7ce5-b037-620522cf80c7")
 def show_record(
     record_id: Annotated[

@@ -31,7 +31,7 @@ from workers.payout.withdrawals.processing import remove_destination
 
 class EraseSeller(Command):
     """
-    Erase a seller's password, passkey and accounts, and end their schedules and links. Needs two operators.
+    Erase a seller's password, passkey and accounts, and end their schedules and links.
 
     It is refused while the seller has a balance, a debt, an open hold, an unfinished payout or a freeze.
     Accounts that were never paid are overwritten at once. Paid ones and the verified name are overwritten

@@ -7,6 +7,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.errors import BAD_USAGE, unknown
 from holdfast.cli.command_line import example
+from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import (
     JsonOption,
     ShopArgument,
@@ -21,6 +22,7 @@ from holdfast.office.shops.carry_over.review import check_list
 from workers.shops.store import is_shop
 
 
+@subcommand("shop check-carry-over")
 @example("acme --file balances.csv")
 def check_carry_over(
     shop: ShopArgument,

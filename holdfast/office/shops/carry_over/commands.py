@@ -31,7 +31,7 @@ from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 
 class CarryOverBalances(Command):
     """
-    Give an incoming transfer to sellers, as their balances from your previous system. Needs two operators.
+    Give an incoming transfer to sellers, as their balances from your previous system.
 
     The file is a CSV file with the columns seller_id, amount and currency, in major units, for up to 10,000
     sellers. Its sum must equal the transfer. Each amount repays the seller's debt first, and the rest is

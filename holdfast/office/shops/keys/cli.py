@@ -3,20 +3,19 @@
 import base64
 from json import loads
 
-import typer
-
 from accounting.actions.result import Result
 from accounting.errors import BadUsage
 from holdfast.approvals.api import Operator
+from holdfast.cli.declarations import CustomCommand, Group
 from holdfast.cli.output import print_error, print_json, print_line
-from holdfast.cli.running import add_command, run, submitting
+from holdfast.cli.running import run, submitting
 from holdfast.office.shops.keys.commands import AddShopApiKey
 from holdfast.rendering import render
 from infra.crypto.bearer_keys import generate_bearer_key
 from infra.postgres.states import ProposalState
 from infra.settings import Environment
 
-app = typer.Typer(help="A shop's keys for the HTTP API.", no_args_is_help=True)
+SHOP_API_KEY_GROUP = Group("shop api-key", "A shop's keys for the HTTP API.")
 
 
 def _add(command: AddShopApiKey, *, operator: str | None, second_operator: str | None, json: bool) -> int:
@@ -57,4 +56,4 @@ def _submit(me: Operator, command: AddShopApiKey, operator: str | None) -> dict[
     return dict(loads(found.printed))
 
 
-add_command(app, "add", AddShopApiKey, runner=_add)
+ADD = CustomCommand(AddShopApiKey, runner=_add)

@@ -10,7 +10,7 @@ import json as json_text
 import os
 import secrets
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from sqlalchemy import Connection
@@ -18,11 +18,14 @@ from sqlalchemy import Connection
 from accounting.actions.fields import InputFile
 from accounting.actions.policy import Resource
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.cli.declarations import CustomCommand
 from holdfast.cli.output import print_error
 from holdfast.cli.running import run
 from holdfast.deploy.urls import Login, login_of, vhost_of, with_login
 from holdfast.environment import Environment
 from holdfast.office.shops.onboarding.commands import CreateShop, already_registered, own_key_required
+from holdfast.office.shops.onboarding.connection import CONNECTION_OPTIONS
+from holdfast.office.shops.terms.commands import UpdateShop
 from holdfast.office.shops.webhook_cli import generate_secret
 from holdfast.sandbox.variables import SELLERS_URL_VARIABLE, SHOPS_API_VARIABLE, SHOPS_VARIABLE
 from infra.crypto.bearer_keys import generate_bearer_key, parse_bearer_key
@@ -37,6 +40,21 @@ from workers.shops.collection_store import find_overlapping_prefix
 from workers.shops.store import is_shop
 
 _OWNER_ONLY = 0o600
+OPTION_HEADINGS: Final = {
+    "Protection period": (
+        "protection_days", "period_starts", "delivery_days", "postpone_days", "release_undelivered",
+        "funding", "exposure",
+    ),
+    "Commission, refunds and sellers": (
+        "fee_bps", "refund_days", "refund_advance", "credit_limit",
+        "verification", "require_passkey", "scheduled_payouts",
+    ),
+    "Incoming transfers": (
+        "prefix", "account", "bank", "grace_days", "tolerance", "accept_overpayments",
+        "return_after_days", "return_limit", "unpaid_days",
+    ),
+    "Connection": (*CONNECTION_OPTIONS, "terms_only"),
+}  # fmt: skip
 _MAX_FILE_BYTES = 64 * 1024
 _SECRETS = ("webhook_secret", "api_key", "signing_key")
 
@@ -201,3 +219,7 @@ def _write(files: dict[Path, object]) -> None:
             write_whole(path, json_text.dumps(content, indent=2) + "\n", mode=_OWNER_ONLY, durable=True)
         except OSError as error:
             raise CommandFailed(f"cannot write {path}: {error.strerror}; give another --out") from error
+
+
+CREATE = CustomCommand(CreateShop, runner=onboard, headings=OPTION_HEADINGS)
+UPDATE = CustomCommand(UpdateShop, headings=OPTION_HEADINGS, show_defaults=False)

@@ -13,6 +13,7 @@ class StoredShopAdd(SetTerms):
     """Register a shop, or change its terms if it exists."""
 
     policy = replace(UpdateShop.policy, name="shop add")
+    has_subcommand = False
     button = "set the shop's terms"
 
 
@@ -20,6 +21,7 @@ class StoredShopOnboard(CreateShop):
     """Register a shop with its key, and without the recommended terms."""
 
     policy = replace(CreateShop.policy, name="shop onboard")
+    has_subcommand = False
     stored_defaults: ClassVar[Content] = {
         "period_starts": PeriodStart.PAYMENT,
         "accept_overpayments": False,

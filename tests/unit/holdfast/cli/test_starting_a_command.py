@@ -44,10 +44,10 @@ def test_command_imports_no_other_command_module() -> None:
     """Importing every command's module would slow down the start of each command."""
     script = (
         "import sys; from holdfast.cli.app import build_app; build_app('balances');"
-        " print(*(name for name in sys.modules if name.startswith('holdfast.cli.commands.')))"
+        " print(*(name for name in sys.modules if name.startswith('holdfast.') and name.endswith('cli')))"
     )
     ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert ran.stdout.split() == ["holdfast.office.sellers.balance_cli"]
+    assert ran.stdout.split() == ["holdfast.cli", "holdfast.office.sellers.balance_cli"]
 
 
 @pytest.mark.parametrize("line", ["order list acme", "shop list", "trace --shop acme --order o-1"])

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.commands.shops import _OPTION_GROUPS
 from holdfast.gateway.resources import ShopTerms
+from holdfast.office.shops.onboarding.cli import OPTION_HEADINGS
 from holdfast.office.shops.terms.commands import UpdateShop, _describe
 from infra.postgres.tables import shops
 from workers.shops.terms_store import Terms
@@ -61,14 +61,14 @@ def find_missing_places(name):
     option = UpdateShop.model_fields.get(name)
     # With any other default, each `shop update` would reset the term.
     has_option = option is not None and option.default is None
-    is_grouped = any(name in group for group in _OPTION_GROUPS.values())
+    is_grouped = any(name in group for group in OPTION_HEADINGS.values())
     places = {
         "infra/postgres/tables/participants.py: add its column to shops": name in shops.c,
         f"{_STORE}: add it to Terms": is_term,
         f"{_STORE}: add it to Terms.reported": is_reported,
         f"{_COMMANDS}: give UpdateShop an option of this name, with the default None": has_option,
         f"{_COMMANDS}: add it to _describe": is_described,
-        "holdfast/cli/commands/shops.py: add it to _OPTION_GROUPS": is_grouped,
+        "holdfast/office/shops/onboarding/cli.py: add it to OPTION_HEADINGS": is_grouped,
         "holdfast/gateway/resources.py: add it to ShopTerms": name in ShopTerms.model_fields,
         f"{_PAGE}: show it": _console_shows(name),
     }

@@ -1,0 +1,91 @@
+"""`python -m tools.index`: write `holdfast/index.json` from the declarations of commands and pages."""
+
+import inspect
+import json
+from collections.abc import Iterator
+from importlib import import_module
+from pkgutil import walk_packages
+from typing import Final
+
+from accounting.actions.command import BaseCommand
+from holdfast.cli.declarations import CustomCommand, Group
+from holdfast.command_names import current_name
+from holdfast.index import PATH, Index
+
+_PACKAGES: Final = ("holdfast.cli.commands", "holdfast.office")
+# The table of contents of `holdfast --help`.
+_SECTIONS: Final = {
+    "Try it locally": "demo up down status sandbox",
+    "Get started": "init deploy migrate topology run worker doctor contract",
+    "Daily finance work": "console suspense reconcile safeguarding withdrawal proposal",
+    "Inspect": "balances statement report order trace audit chain actions",
+    "Money": "payouts releases refund dispute loss clawback book",
+    "Shops and banks": "shop seller bank provider events",
+    "Administration": "operator limit keys database quarantine retention recover",
+}
+
+
+def _find_declarations() -> Iterator[tuple[str, object]]:
+    """Yield the target and the value of each name that a module defines, whatever its file is called."""
+    for package in _PACKAGES:
+        for found in walk_packages(import_module(package).__path__, f"{package}."):
+            for name, value in vars(import_module(found.name)).items():
+                is_definition = inspect.isclass(value) or inspect.isfunction(value)
+                if not is_definition or value.__module__ == found.name:
+                    yield f"{found.name}:{name}", value
+
+
+def _add_once(table: dict[str, str], words: str, value: str) -> None:
+    if table.setdefault(words, value) != value:
+        raise SystemExit(f"`holdfast {words}` is declared twice: as {table[words]}, and as {value}")
+
+
+def _empty_index() -> Index:
+    sections = {heading: words.split() for heading, words in _SECTIONS.items()}
+    return Index(sections=sections, summaries={}, groups={}, subcommands={}, commands={}, pages=[])
+
+
+def build_index() -> Index:
+    """Import every module that may declare something, and list what it declares."""
+    index = _empty_index()
+    plain_commands = {}
+    for target, value in _find_declarations():
+        if isinstance(value, Group):
+            _add_once(index["groups"], value.words, value.help)
+        elif isinstance(value, CustomCommand):
+            _add_once(index["subcommands"], current_name(value.kind.policy.name), target)
+        elif inspect.isfunction(value) and (words := vars(value).get("words")):
+            _add_once(index["subcommands"], words, target)
+            if " " not in words:
+                index["summaries"][words] = (inspect.getdoc(value) or "").split("\n\n")[0]
+        elif inspect.isclass(value) and issubclass(value, BaseCommand) and "policy" in vars(value):
+            _add_once(index["commands"], value.policy.name, target)
+            if value.has_subcommand:
+                plain_commands[current_name(value.policy.name)] = target
+        elif target.endswith(":ROUTES"):
+            index["pages"].append(target)
+    for words, target in plain_commands.items():
+        index["subcommands"].setdefault(words, target)
+    _check_places(index)
+    return index
+
+
+def _check_places(index: Index) -> None:
+    listed = {word for words in index["sections"].values() for word in words}
+    for words in (*index["subcommands"], *index["groups"]):
+        group = words.rpartition(" ")[0]
+        if group and group not in index["groups"]:
+            raise SystemExit(f"`holdfast {words}` has no group: declare `Group({group!r}, …)` beside it")
+        if not group and words not in listed:
+            raise SystemExit(f"`holdfast {words}` is in no section of the help: add it in {__file__}")
+
+
+def render(index: Index) -> str:
+    """Return the content of `index.json`."""
+    return json.dumps(index, indent=1) + "\n"
+
+
+if __name__ == "__main__":
+    # The console reads the index while it is imported, and the stored one may name what is gone.
+    PATH.write_text(render(_empty_index()))
+    PATH.write_text(render(build_index()))
