@@ -22,7 +22,7 @@ from accounting.journal.platform_losses import count_losses
 from accounting.journal.postings import record_postings
 from infra.failpoints import failpoint
 from infra.messaging.asked_again import copy_answers
-from infra.messaging.commands import MAX_IDS, Command
+from infra.messaging.commands import MAX_IDS, InternalCommand
 from infra.messaging.outbox import (
     CommandRow,
     OutboxRow,
@@ -151,14 +151,14 @@ class UnitOfWork:
         self._again.extend(ids)
         self._asked_again.append((shop_id, event_id, ids))
 
-    def command(self, queue: str, command: Command, *, delay_ms: int = 0) -> None:
+    def command(self, queue: str, command: InternalCommand, *, delay_ms: int = 0) -> None:
         self._commands.append(CommandRow(queue, command.NAME, command.model_dump_json(), delay_ms))
 
     def command_for_each(
         self,
         queue: str,
         ids: Sequence[UUID],
-        make: Callable[[tuple[UUID, ...]], Command],
+        make: Callable[[tuple[UUID, ...]], InternalCommand],
         *,
         delay_ms: int = 0,
     ) -> None:

@@ -11,12 +11,14 @@ class MalformedCommand(ValueError):
     """A message on an internal queue is not a valid command; a retry cannot help."""
 
 
-class Command(BaseModel):
+class InternalCommand(BaseModel):
+    """A message from one worker to another, or to itself. `NAME` is its AMQP type."""
+
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
     NAME: ClassVar[str]
 
 
-def decode_command[CommandT: Command](kind: type[CommandT], body: bytes) -> CommandT:
+def decode_command[CommandT: InternalCommand](kind: type[CommandT], body: bytes) -> CommandT:
     """
     Read a command's JSON.
 

@@ -27,7 +27,7 @@ from infra.crypto.passwords import Passwords
 from infra.crypto.webauthn import RelyingParty
 from infra.keys.own import ensure_own_keys, find_own_public_keys
 from infra.keys.senders import KeyStore
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import CommandRow, EventsRow, OutboxRow, lease_commands, lease_events
 from infra.messaging.queue_progress import NEVER
@@ -436,7 +436,7 @@ def ask_about_ended(harness: Harness) -> None:
     harness.run()
 
 
-def command_of(row: CommandRow) -> Command:
+def command_of(row: CommandRow) -> InternalCommand:
     return COMMANDS[row.command].model_validate_json(row.arguments)
 
 

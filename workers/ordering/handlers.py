@@ -8,7 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.messaging.commands import MAX_IDS, Command
+from infra.messaging.commands import MAX_IDS, InternalCommand
 from infra.messaging.inbox import find_seen
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.queue_progress import NEVER, find_watermarks
@@ -43,7 +43,7 @@ class CommandDeferrer:
         self._pending = store.find_pending_subjects(work.connection, subjects)
 
     def defer(
-        self, prerequisites: Mapping[UUID, Prerequisite], *, queue: str, command: type[Command]
+        self, prerequisites: Mapping[UUID, Prerequisite], *, queue: str, command: type[InternalCommand]
     ) -> set[UUID]:
         """Defer `command` for the ids whose prerequisite is not met, and return them. The relay sends it."""
         groups: dict[str | None, list[UUID]] = {}
@@ -79,7 +79,7 @@ def defer_commands(
     *,
     awaits: Sequence[str],
     queue: str,
-    command: type[Command],
+    command: type[InternalCommand],
 ) -> set[UUID]:
     """Use a `CommandDeferrer` once. Call this before reading the rows that the awaited events change."""
     if not prerequisites:

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple, Protocol
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.messaging.queue_progress import NEVER
 from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_PASSWORD
 from ledger.ids import SellerId, ShopId
@@ -311,7 +311,7 @@ def _arrival(request: UncheckedRequest | store.UndecidedRun) -> datetime:
 
 
 def _defer_payouts(
-    work: UnitOfWork, payouts: Mapping[UUID, _Payout], *, queue: str, command: type[Command]
+    work: UnitOfWork, payouts: Mapping[UUID, _Payout], *, queue: str, command: type[InternalCommand]
 ) -> set[UUID]:
     """Defer `command` for the payouts whose seller or balance an earlier event may still change."""
     if not payouts:

@@ -19,7 +19,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.asked_again import take_answered
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.observability.metrics import (
     PAYOUT_PAUSES,
     QUEUE_LOOK_REFUSED,
@@ -396,7 +396,7 @@ def _ask_about_ended(work: UnitOfWork, _scan: Round) -> None:
     due = take_resolved_to_check(
         work.connection, every_seconds=_ASK_ENDED_EVERY_SECONDS, for_days=_ASK_ENDED_FOR_DAYS, limit=_LIMIT
     )
-    checks: dict[str, Callable[[tuple[UUID, ...]], Command]] = {
+    checks: dict[str, Callable[[tuple[UUID, ...]], InternalCommand]] = {
         "payout": lambda ids: CheckTransfer(payout_ids=ids),
         "refund": lambda ids: CheckRefund(refund_keys=ids),
         "return": lambda ids: CheckCreditReturn(return_ids=ids),
@@ -418,8 +418,8 @@ def _send_again(
     stuck: Sequence[store.StuckInstruction],
     table: InstructionTable,
     *,
-    submit: Callable[[tuple[UUID, ...]], Command],
-    check: Callable[..., Command],
+    submit: Callable[[tuple[UUID, ...]], InternalCommand],
+    check: Callable[..., InternalCommand],
 ) -> None:
     """Submit the instructions that were never sent, and poll the bank about the others."""
     if not stuck:

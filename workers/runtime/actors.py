@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Concatenate, Protocol
 
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 
 
 @dataclass(slots=True)
@@ -52,7 +52,7 @@ def batch_actor[Message](
 
     Args:
         queue: a queue of the topology.
-        message: a `Command` subclass, selected by the AMQP type; or `InboundEvent`, for all authenticated
+        message: an `InternalCommand`, selected by the AMQP type; or `InboundEvent`, for all authenticated
             events of an inbound queue.
         name: the `actor` label in metrics. The default is the command's name, or else the handler's.
         max_events: the most events per call, and so per transaction. The default is `HOLDFAST_BATCH_BOUND`.
@@ -62,7 +62,7 @@ def batch_actor[Message](
     def decorate[Context, **Options, Result](
         fn: Callable[Concatenate[Context, Sequence[Message], Options], Result], /
     ) -> BatchActor[Context, Message, Options, Result]:
-        default = message.NAME if issubclass(message, Command) else fn.__name__
+        default = message.NAME if issubclass(message, InternalCommand) else fn.__name__
         return BatchActor(
             fn=fn,
             name=name or default,

@@ -6,7 +6,7 @@ A large batch logs its first few ids and a count; a single id is logged under th
 
 from collections.abc import Sequence
 
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.messaging.ingress import InboundEvent
 
 NAMED_AT_MOST = 8
@@ -31,7 +31,7 @@ def event_ids(events: Sequence[InboundEvent]) -> Ids:
     return ids
 
 
-def command_ids(commands: Sequence[Command]) -> Ids:
+def command_ids(commands: Sequence[InternalCommand]) -> Ids:
     """Return the log fields for the rows that commands of one type refer to."""
     ids: Ids = {"command": commands[0].NAME}
     if len(commands) > 1:

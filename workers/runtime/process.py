@@ -17,7 +17,7 @@ from infra.crypto.encryption import Vault
 from infra.keys.own import encryption_key_problem
 from infra.keys.senders import KeyStore
 from infra.keys.vault import open_vault
-from infra.messaging.commands import Command, decode_command
+from infra.messaging.commands import InternalCommand, decode_command
 from infra.messaging.ingress import InboundEvent, Ingress
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.messaging.queue_progress import ProbeReporter, new_lease
@@ -96,7 +96,7 @@ class WorkerProcess:
         **kwargs: Options.kwargs,
     ) -> None:
         """Consume an actor's messages; each batch is passed to it together with these arguments."""
-        is_command = issubclass(actor.message, Command)
+        is_command = issubclass(actor.message, InternalCommand)
         adapt = _for_commands if is_command else _for_events
         self.broker.declare_batch_actor(
             queue_name=actor.queue,
@@ -173,12 +173,14 @@ def _delays_ms(deliveries: Sequence[Delivery], deferrals: Sequence[Deferral]) ->
 
 
 def _for_commands(
-    process: WorkerProcess, actor: BatchActor[Any, Any, ..., Any], handle: Callable[[Sequence[Command]], None]
+    process: WorkerProcess,
+    actor: BatchActor[Any, Any, ..., Any],
+    handle: Callable[[Sequence[InternalCommand]], None],
 ) -> BatchHandler:
     """Return a handler of deliveries that decodes them for `handle`; a malformed body is a poison message."""
     queue = actor.queue
 
-    def handle_commands(commands: Sequence[Command]) -> None:
+    def handle_commands(commands: Sequence[InternalCommand]) -> None:
         with structlog.contextvars.bound_contextvars(queue=queue, **command_ids(commands)):
             handle(commands)
 

@@ -37,7 +37,7 @@ from sqlalchemy import Connection, Engine, event
 from sqlalchemy.exc import SQLAlchemyError
 
 from infra import failpoints
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import CommandRow, EventsRow, OutboxRow, StoredEvent
 from infra.rabbitmq.messages import TRACEPARENT_HEADER, Delivery, PublishOutcome
@@ -212,7 +212,7 @@ class Tracing:
 
         return traced
 
-    def around_commands[CommandT: Command](
+    def around_commands[CommandT: InternalCommand](
         self, queue: str, handle: Callable[[Sequence[CommandT]], None]
     ) -> Callable[[Sequence[Delivery], Sequence[CommandT]], None]:
         """Wrap a command handler so that each row gets a span in the trace of the event that created it."""
@@ -298,7 +298,7 @@ class Tracing:
             log.info("traces_not_kept", count=len(traces), error=type(error).__name__)
 
     def _spans_of_commands(
-        self, queue: str, deliveries: Sequence[Delivery], commands: Sequence[Command]
+        self, queue: str, deliveries: Sequence[Delivery], commands: Sequence[InternalCommand]
     ) -> list[Span]:
         began = time.time_ns()
         senders: dict[UUID, str] = {}
@@ -454,7 +454,7 @@ def subject_of(event: StoredEvent) -> Subject:
     return Subject(event.shop_id)
 
 
-def ids_of(command: Command) -> tuple[str, tuple[UUID, ...]]:
+def ids_of(command: InternalCommand) -> tuple[str, tuple[UUID, ...]]:
     """Return the name of the command field that holds row ids, and those ids."""
     for name in type(command).model_fields:
         if isinstance(ids := getattr(command, name), tuple):

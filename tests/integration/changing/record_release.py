@@ -28,7 +28,7 @@ sys.path.insert(0, str(_TESTS.parent))
 from sqlalchemy import Engine
 
 from accounting.journal.postings import roll_up_postings
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.messaging.outbox import delete_published, lease_commands, lease_events, mark_published, postpone
 from infra.postgres.deployment import ensure_day_length
 from infra.postgres.migrate import migrate
@@ -258,7 +258,7 @@ def _content_hash(type_: str) -> str:
     return data.content_hash().hex()
 
 
-def _a_command(command: type[Command]) -> dict[str, Any]:
+def _a_command(command: type[InternalCommand]) -> dict[str, Any]:
     return {
         name: 2 if name == "tries" else [str(UUID(int=number)) for number in (1, 2)]
         for name in command.model_fields

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from infra.messaging.commands import MAX_IDS, Command, MalformedCommand, decode_command
+from infra.messaging.commands import MAX_IDS, InternalCommand, MalformedCommand, decode_command
 from workers.messages import (
     COMMANDS,
     CheckCreditReturn,
@@ -25,7 +25,7 @@ ID = "0193587a-0000-7000-8000-000000000001"
 _OF_ROWS = ("_ids", "_keys")
 
 
-def _a_command(kind: type[Command]) -> Command:
+def _a_command(kind: type[InternalCommand]) -> InternalCommand:
     fields: dict[str, Any] = {name: (UUID(ID),) for name in kind.model_fields if name.endswith(_OF_ROWS)}
     return kind(**fields)
 
@@ -53,13 +53,13 @@ HOSTILE_BODIES = [
 
 
 @pytest.mark.parametrize("kind", COMMANDS.values(), ids=COMMANDS)
-def test_command_round_trips_through_json(kind: type[Command]) -> None:
+def test_command_round_trips_through_json(kind: type[InternalCommand]) -> None:
     command = _a_command(kind)
     assert decode_command(kind, command.model_dump_json().encode()) == command
 
 
 @pytest.mark.parametrize("kind", [kind for kind in COMMANDS.values() if kind is not CollectReturns])
-def test_a_command_carries_one_to_512_ids(kind: type[Command]) -> None:
+def test_a_command_carries_one_to_512_ids(kind: type[InternalCommand]) -> None:
     (name,) = [name for name in kind.model_fields if name.endswith(_OF_ROWS)]
     most = json.dumps({name: [str(uuid4()) for _ in range(MAX_IDS)]}).encode()
     assert len(getattr(decode_command(kind, most), name)) == MAX_IDS

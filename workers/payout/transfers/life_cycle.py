@@ -20,7 +20,7 @@ from sqlalchemy import Connection
 from accounting.journal.safeguard_log import CANCELLED_IN_FILE
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.encryption import Vault
-from infra.messaging.commands import Command
+from infra.messaging.commands import InternalCommand
 from infra.observability.metrics import BANK_DISCREPANCIES, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.postings import PostingKind
@@ -106,7 +106,7 @@ class LifeCycle[RowT: BankInstruction]:
     lock: Callable[[Connection, Iterable[UUID]], list[RowT]]
     instruct: Callable[[RowT, TransferTools], TransferInstruction]
     follow: Callable[[UnitOfWork, Sequence[Booked[RowT]]], None]
-    check: Callable[[tuple[UUID, ...], int], Command]
+    check: Callable[[tuple[UUID, ...], int], InternalCommand]
     counter: Counter
     # The log event for when the bank denies knowing an instruction that it had accepted.
     denial_event: str
