@@ -10,8 +10,14 @@ permissions:
 
 jobs:
   test:
+    # The parts of .ci/run, side by side.
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test, test-servers, test-crashes, test-smoke]
+    name: make ${{ matrix.target }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 60
     # Set-up installs Debian's packages as root. The tests need an init that reaps the servers which they kill,
     # and keep those servers' data in /dev/shm.
     container:
@@ -27,4 +33,4 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - run: bash .ci/run
+      - run: make ${{ matrix.target }}

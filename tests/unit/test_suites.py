@@ -9,9 +9,10 @@ from itertools import chain
 from types import SimpleNamespace
 
 import pytest
+import yaml
 
 from holdfast.sandbox.env_files import write_env_file
-from tests.workflow_support import audited_commands, given_servers, suites, worker_roles
+from tests.workflow_support import audited_commands, given_servers, scheduling, suites, worker_roles
 from tests.workflow_support.suites import LEVELS, SUITES, TESTS, suite_of
 
 CHECKOUT = TESTS.parent
@@ -24,6 +25,32 @@ def make(*arguments):
 def test_ci_runs_make_test_and_make_test_system():
     targets = re.findall(r"^make (.+)$", (CHECKOUT / ".ci/run").read_text(), flags=re.MULTILINE)
     assert targets == ["test", "test-system"]
+
+
+def test_github_jobs_together_run_the_suites_of_ci():
+    workflow = yaml.safe_load((CHECKOUT / ".github/workflows/ci.yml").read_text())
+    targets = workflow["jobs"]["test"]["strategy"]["matrix"]["target"]
+    ran = re.findall(r"bin/pytest --suite (\w+)", make("--dry-run", *targets))
+    assert ran == [*LEVELS["test"], *LEVELS["test-system"]]
+
+
+def test_longest_file_starts_first_and_keeps_its_order(tmp_path, monkeypatch):
+    monkeypatch.setattr(scheduling, "STORED", tmp_path / "durations.json")
+    scheduling.STORED.write_text("{}")
+    seconds_of = {"tests/a.py": 9, "tests/b.py": 30, "tests/workflow/c.py": 8, "tests/workflow/d.py": 8}
+    scheduling.store_durations("system", seconds_of)
+    nodeids = ["tests/a.py::1", "tests/b.py::2", "tests/b.py::1", "tests/new.py::1", "tests/workflow/c.py::1"]
+    items = [SimpleNamespace(nodeid=nodeid) for nodeid in nodeids]
+
+    scheduling.longest_first(items, "system")
+
+    assert [item.nodeid for item in items] == [
+        "tests/b.py::2",
+        "tests/b.py::1",
+        "tests/workflow/c.py::1",
+        "tests/a.py::1",
+        "tests/new.py::1",
+    ]
 
 
 @pytest.mark.parametrize("target", LEVELS)

@@ -5,12 +5,18 @@ from collections import Counter
 
 import pytest
 
+from tests.workflow_support.scheduling import store_durations
+
 _SHOWN = 15
 # A shorter run needs no table.
 _SHORTEST_RUN_SECONDS = 30
 
 _files = Counter()
 _fixtures = Counter()
+
+
+def pytest_addoption(parser):
+    parser.addoption("--store-durations", action="store_true", help="store the durations of --suite's files")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -41,6 +47,8 @@ def pytest_runtest_logreport(report):
 def pytest_sessionfinish(session):
     if hasattr(session.config, "workeroutput"):
         session.config.workeroutput["fixture_seconds"] = dict(_fixtures)
+    elif session.config.option.store_durations and session.config.option.suite:
+        store_durations(session.config.option.suite, _files)
 
 
 @pytest.hookimpl(optionalhook=True)

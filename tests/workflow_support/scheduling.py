@@ -1,26 +1,47 @@
-"""Which process runs which tests, and in which order, where several run them."""
+"""
+Which process runs which tests, and in which order, where several run them.
 
-import pytest
+The longest files start first, so that all processes end at about the same time. `tests/durations.json` has
+their seconds; `PYTEST_ADDOPTS=--store-durations .ci/run` measures them again.
+"""
+
+import json
+from collections import Counter
+from pathlib import Path
+
 from xdist.scheduler import LoadScopeScheduling
 
-# Whoever comes to an end last should be at something short.
-_LONGEST_FIRST = ("marketplace", "workflow", "chaos", "crash", "recovery", "integration", "unit")
+STORED = Path(__file__).parents[1] / "durations.json"
 # Its tests share a running system, which nobody starts twice.
 _TOGETHER = "tests/workflow/"
+# Shorter files fill the gaps in any order.
+_SHORTEST_STORED_SECONDS = 5
 
 
-def longest_first(items: list[pytest.Item]) -> None:
-    """Order tests by the time that those of their folder take."""
-
-    def place(item: pytest.Item) -> int:
-        folder = item.nodeid.removeprefix("tests/").partition("/")[0]
-        return _LONGEST_FIRST.index(folder) if folder in _LONGEST_FIRST else len(_LONGEST_FIRST)
-
-    items.sort(key=place)
+def _scope_of(nodeid):
+    return _TOGETHER if nodeid.startswith(_TOGETHER) else nodeid.partition("::")[0]
 
 
-class FilesLongestFirst(LoadScopeScheduling):  # type: ignore[misc]  # xdist ships no types
+def longest_first(items, suite):
+    """Order a suite's tests by the stored duration of their file."""
+    seconds_of = json.loads(STORED.read_text()).get(suite, {})
+    items.sort(key=lambda item: -seconds_of.get(_scope_of(item.nodeid), 0))
+
+
+def store_durations(suite, seconds_by_file):
+    """Replace the stored durations of one suite."""
+    seconds_of = Counter()
+    for file, seconds in seconds_by_file.items():
+        seconds_of[_scope_of(file)] += seconds
+    stored = json.loads(STORED.read_text())
+    stored[suite] = {
+        scope: round(seconds) for scope, seconds in seconds_of.items() if seconds >= _SHORTEST_STORED_SECONDS
+    }
+    STORED.write_text(json.dumps(stored, indent=1, sort_keys=True) + "\n")
+
+
+class FilesLongestFirst(LoadScopeScheduling):
     """Gives each process that is free the next file, in the order of collection."""
 
-    def _split_scope(self, nodeid: str) -> str:
-        return _TOGETHER if nodeid.startswith(_TOGETHER) else nodeid.partition("::")[0]
+    def _split_scope(self, nodeid):
+        return _scope_of(nodeid)
