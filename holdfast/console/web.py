@@ -25,7 +25,7 @@ from accounting.actions.fields import FileLimit, RawFile
 from accounting.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
-from holdfast.console.forms.catalogue import FORMS
+from holdfast.console.forms.catalogue import COMMANDS_WITH_FORMS, FormReference, find_form, form_url
 from holdfast.console.identities import UnknownIdentity, read_identities
 from holdfast.console.login_store import SessionLogin
 from holdfast.console.multipart import is_multipart, parse_multipart
@@ -34,10 +34,10 @@ from holdfast.office.bank.takes import Takes
 from holdfast.office.history.places import explain_place
 from holdfast.office.history.reasons import explain
 from holdfast.office.overview.readings import Readings
-from holdfast.office.payouts.facts import describe_account
+from holdfast.office.payouts.facts import NOT_CHECKED_IN_LISTS, describe_account
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
-from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, summarize
+from workers.payout.withdrawals.reviews.decisions import summarize
 from workers.query.listing.paging import BadCursor, plan_for_pages
 
 log = structlog.get_logger(__name__)
@@ -74,7 +74,7 @@ _FILTERS: Final = (
 _PACKAGE: Final = Path(__file__).parents[1]
 # The console's own templates, and each noun's. They share one namespace.
 TEMPLATE_FOLDERS: Final = (_PACKAGE / "console/templates", *sorted(_PACKAGE.glob("office/*/templates")))
-_TEMPLATES: Final = Environment(
+TEMPLATES: Final = Environment(
     loader=FileSystemLoader(TEMPLATE_FOLDERS),
     autoescape=True,
     undefined=StrictUndefined,
@@ -83,22 +83,27 @@ _TEMPLATES: Final = Environment(
     lstrip_blocks=True,
     auto_reload=False,
 )
-_TEMPLATES.filters.update({function.__name__: function for function in _FILTERS})
+TEMPLATES.filters.update({function.__name__: function for function in _FILTERS})
 # The request that is being rendered. Imported macros do not see a template's variables.
 _VISIT: Final[ContextVar[Visit | None]] = ContextVar("visit")
 
 
-def _may_use(form: str) -> bool:
+def _may_use(form: FormReference) -> bool:
+    """Whether the operator may submit this form."""
     visit = _VISIT.get()
-    return visit is not None and visit.may_use(form)
+    if visit is None or not visit.operator.is_enforced:
+        return False
+    return find_form(form).kind.policy.may_request(visit.operator.roles)
 
 
-_TEMPLATES.globals.update(
+TEMPLATES.globals.update(
+    COMMANDS_WITH_FORMS,
     url=formats.url,
+    form_url=form_url,
     link_to=formats.link_to,
     may_use=_may_use,
     new_token=secrets.token_urlsafe,
-    NEEDS_THE_KEY=NEEDS_THE_KEY,
+    NOT_CHECKED_IN_LISTS=NOT_CHECKED_IN_LISTS,
 )
 
 
@@ -198,7 +203,7 @@ class Call:
     def render(self, template: str, status: HTTPStatus = HTTPStatus.OK, /, **values: object) -> Response:
         visit = self if isinstance(self, Visit) else None
         _VISIT.set(visit)
-        return HTMLResponse(_TEMPLATES.get_template(f"{template}.html").render(visit=visit, **values), status)
+        return HTMLResponse(TEMPLATES.get_template(f"{template}.html").render(visit=visit, **values), status)
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,10 +226,6 @@ class Visit(Call):
         operator = Operator(self.session.engine, self.console.settings)
         operator.has_encryption_key = False
         return operator
-
-    def may_use(self, form: str) -> bool:
-        """Whether this operator may submit the form with this name."""
-        return self.operator.is_enforced and FORMS[form].kind.policy.may_request(self.operator.roles)
 
     def require_enforced_logins(self) -> None:
         """Refuse changes until operators are identified by database login; dual control depends on that."""

@@ -9,7 +9,9 @@ from sqlalchemy import Connection
 
 from banks.iso20022.calendar_store import find_days_by_hand
 from holdfast.office.bank.by_hand import find_due_statements, find_oldest_proposal, find_oldest_transfer
-from holdfast.office.overview.tasks import Task, TaskKind
+from holdfast.office.bank.todo import MISSING_STATEMENTS, PAYMENTS_TO_TAKE
+from holdfast.office.staff.todo import PROPOSALS
+from holdfast.office.todo_list import Task, TodoKind, all_kinds
 from infra.postgres.engine import read_now
 
 _ONLY: Final = "Counts the bank's business days only; absent without `bank.by_hand`."
@@ -33,7 +35,7 @@ BY_HAND_GAUGES: Final = {
 }
 
 
-def read_by_hand_gauges(connection: Connection, tasks: Mapping[TaskKind, Task]) -> list[GaugeMetricFamily]:
+def read_by_hand_gauges(connection: Connection, tasks: Mapping[TodoKind, Task]) -> list[GaugeMetricFamily]:
     """Return the gauges; they have no values unless operators bank by hand."""
     families = [
         GaugeMetricFamily(name, help_, labels=labels) for name, (labels, help_) in BY_HAND_GAUGES.items()
@@ -47,16 +49,16 @@ def read_by_hand_gauges(connection: Connection, tasks: Mapping[TaskKind, Task]) 
         return 0.0 if since is None else days.business_seconds(since, now)
 
     oldest = {kind: task.since for kind, task in tasks.items()}
-    oldest[TaskKind.PROPOSALS] = find_oldest_proposal(connection, adds_statements=False)
-    if missing_since := oldest.get(TaskKind.MISSING_STATEMENTS):
+    oldest[PROPOSALS] = find_oldest_proposal(connection, adds_statements=False)
+    if missing_since := oldest.get(MISSING_STATEMENTS):
         # A day can be exported only once it has ended.
-        oldest[TaskKind.MISSING_STATEMENTS] = missing_since + timedelta(days=1)
+        oldest[MISSING_STATEMENTS] = missing_since + timedelta(days=1)
     waits, todo, transfer = families
-    waits.add_metric(["payments"], age(oldest.get(TaskKind.PAYMENTS_TO_TAKE)))
+    waits.add_metric(["payments"], age(oldest.get(PAYMENTS_TO_TAKE)))
     due = find_due_statements(connection, now)
     waits.add_metric(["exports"], age(due[0].since if due else None))
     waits.add_metric(["approvals"], age(find_oldest_proposal(connection, adds_statements=True)))
-    for kind in TaskKind:
-        todo.add_metric([kind], age(oldest.get(kind)))
+    for name, kind in all_kinds().items():
+        todo.add_metric([name], age(oldest.get(kind)))
     transfer.add_metric([], age(find_oldest_transfer(connection)))
     return families

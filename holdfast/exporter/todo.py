@@ -6,7 +6,7 @@ from prometheus_client.core import GaugeMetricFamily
 from sqlalchemy import Connection
 
 from holdfast.exporter.by_hand import read_by_hand_gauges
-from holdfast.office.overview.tasks import COUNT_AT_MOST, Overdue, TaskKind, find_tasks
+from holdfast.office.todo_list import COUNT_AT_MOST, Overdue, all_kinds, find_tasks
 from infra.postgres.engine import read_now
 
 # Those that the console expects too; a test compares them with the launcher's catalogue.
@@ -24,8 +24,8 @@ def read_todo_gauges(connection: Connection, overdue: Overdue) -> list[GaugeMetr
     tasks = {task.kind: task for task in find_tasks(connection, overdue)}
     now = read_now(connection)
     items, oldest = (GaugeMetricFamily(name, help_, labels=["kind"]) for name, help_ in TODO_GAUGES.items())
-    for kind in TaskKind:
+    for name, kind in all_kinds().items():
         task = tasks.get(kind)
-        items.add_metric([kind], task.count if task else 0)
-        oldest.add_metric([kind], max(0.0, (now - task.since).total_seconds()) if task and task.since else 0)
+        items.add_metric([name], task.count if task else 0)
+        oldest.add_metric([name], max(0.0, (now - task.since).total_seconds()) if task and task.since else 0)
     return [items, oldest, *read_by_hand_gauges(connection, tasks)]

@@ -15,7 +15,7 @@ from holdfast.exporter.backlog import read_backlog_gauges
 from holdfast.exporter.snapshot import Snapshot
 from holdfast.exporter.todo import REQUIRED_PROCESSES, read_todo_gauges
 from holdfast.monitoring.gauges import read_gauges
-from holdfast.office.overview.tasks import Overdue
+from holdfast.office.todo_list import Overdue
 from infra.outages import Outage, cause_of
 from infra.postgres.prepared_statements import keep_prepared_statements
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary

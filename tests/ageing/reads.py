@@ -25,7 +25,7 @@ from holdfast.gateway.reads import READS
 from holdfast.monitoring.backlog import read_backlogs
 from holdfast.monitoring.gauges import GAUGES
 from holdfast.office.overview.list_pages import LISTS
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.todo_list import Overdue, all_kinds, find_cases
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import parse_settings
@@ -180,8 +180,8 @@ class Reads:
         for gauge in GAUGES:
             yield gauge.name, partial(_read, engine, gauge.read)
         yield "backlogs", partial(_read, engine, read_backlogs)
-        for kind in TaskKind:
-            yield f"to-do {kind}", partial(_read, engine, find_cases, kind, Overdue(0, 0), None)
+        for name, kind in all_kinds().items():
+            yield f"to-do {name}", partial(_read, engine, find_cases, kind, Overdue(0, 0), None)
         shops = _read(engine, lambda connection: connection.scalars(text("SELECT shop_id FROM shops")).all())
         yield "scheduler", partial(_read, engine, Planner().plan, shops, now=datetime.now(UTC))
 

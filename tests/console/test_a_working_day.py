@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from accounting.safeguarding.shortfall_store import find_shortfalls
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_tasks
+from holdfast.office.todo_list import Overdue, all_kinds, find_tasks
 from tests.console.browser import inspect, log_in
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.command_support.file_debits import add_debit_to_another_account
@@ -28,17 +28,17 @@ from tests.integration.holdfast.console.chores import (
 PROCESSES = ("payment", "bank-events", "escrow", "payout", "query", "relay", "approvals", "bank")
 # No command ends these: they go when their cause does. test_to_do.py has them.
 FOR_ADMINISTRATORS = {
-    TaskKind.DATA_LOSS,
-    TaskKind.FAILED_AUDIT,
-    TaskKind.STOPPED_PROCESSES,
-    TaskKind.UNPROCESSED,
-    TaskKind.MISSING_STATEMENTS,
-    TaskKind.EXPIRING_KEYS,
-    TaskKind.FULL_QUEUES,
-    TaskKind.WEBHOOKS,
+    "data_loss",
+    "failed_audit",
+    "stopped_processes",
+    "unprocessed",
+    "missing_statements",
+    "expiring_keys",
+    "full_queues",
+    "webhooks",
 }
 # This day's bank has a client. test_taking_payments.py has the item.
-ONLY_BY_HAND = {TaskKind.STATEMENTS_TO_ADD, TaskKind.PAYMENTS_TO_TAKE}
+ONLY_BY_HAND = {"statements_to_add", "payments_to_take"}
 # One screen of each layout, and a form with each kind of field.
 SCREENS = (
     "to-do-complete-failed-refunds",
@@ -71,7 +71,7 @@ class Team:
 
     def note_kinds(self):
         with self.office.harness.engine.connect() as connection:
-            self.kinds |= {task.kind for task in find_tasks(connection, Overdue(86_400, 30 * 86_400))}
+            self.kinds |= {task.kind.name for task in find_tasks(connection, Overdue(86_400, 30 * 86_400))}
 
     def open(self, task):
         self.note_kinds()
@@ -252,7 +252,7 @@ def test_two_operators_clear_every_to_do_kind_and_export_the_journal(office, ope
         clear_the_shortfall(team)
         team.ada.get_by_role("link", name="Overview").click()
         expect(team.ada.get_by_text("Nothing needs an operator right now.")).to_be_visible()
-    assert team.kinds == set(TaskKind) - FOR_ADMINISTRATORS - ONLY_BY_HAND
+    assert team.kinds == all_kinds().keys() - FOR_ADMINISTRATORS - ONLY_BY_HAND
     assert team.uninspected == set()
 
     refunds = dict(harness.execute("SELECT refund_id, state FROM refunds"))

@@ -9,6 +9,7 @@ from sqlalchemy import Connection, text
 from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments.take_store import WaitingPayments, find_waiting_payments
+from holdfast.console.formats import counted, money
 from holdfast.office.bank.files.proposed import ADD_BANK_FILES
 from infra.postgres.engine import read_now
 from infra.postgres.references import comparable_sql
@@ -21,6 +22,14 @@ class PaymentsToTake:
 
     waiting: WaitingPayments
     cut_off: datetime
+
+    @property
+    def summary(self) -> str:
+        sums = " and ".join(money(sum_minor, currency) for currency, sum_minor in self.waiting.sums.items())
+        return (
+            f"{counted(self.waiting.count, 'payment')}, in all {sums}."
+            f" The bank's next cut-off is {self.cut_off:%A, %Y-%m-%d %H:%M} ({self.cut_off.tzinfo})."
+        )
 
 
 def find_payments_to_take(connection: Connection) -> PaymentsToTake | None:

@@ -73,6 +73,12 @@ _CODE: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{2}")
 _NAME: Final = re.compile(r"[a-z]+(_[a-z]+)+")
 
 
+def explain_last_code(text: str) -> str:
+    """Explain the reason that follows a text's last colon."""
+    subject, colon, code = text.rpartition(": ")
+    return f"{subject}{colon}{explain(code)}"
+
+
 def explain(reason: str | None) -> str:
     """Return a reason in words. A bank's code is kept for reference: `AC04: the account is closed`."""
     code, _, rest = (reason or "").partition(" ")

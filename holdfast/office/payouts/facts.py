@@ -1,5 +1,7 @@
 """The current state of a withdrawal and its seller, for the operators who review it."""
 
+from typing import Final
+
 from sqlalchemy import Connection
 
 from accounting.actions.command import WARNING, Facts
@@ -27,6 +29,11 @@ from workers.payout.withdrawals.reviews.decisions import (
 )
 from workers.payout.withdrawals.reviews.decisions import utc as utc  # noqa: PLC0414 - other subjects use it
 from workers.payout.withdrawals.reviews.store import is_approval_proposed, read_warnings
+
+# What a list of withdrawals cannot show among their warnings.
+NOT_CHECKED_IN_LISTS: Final = (
+    f"Not checked here: {NEEDS_THE_KEY}. A proposal to approve a withdrawal checks these."
+)
 
 
 def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:

@@ -15,8 +15,9 @@ from banks.calendars import StatementCalendar
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.profile import Profile, read_profile
 from banks.iso20022.statements.feed import JournalFeed
+from holdfast.office.bank.todo import MISSING_STATEMENTS
 from holdfast.office.books.day_close import reconcile_accounts
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.todo_list import Overdue, find_cases
 from holdfast.sandbox.bank_accounts import find_commands
 from holdfast.sandbox.demo.mock_bank import MockBank
 from ledger.references import comparable
@@ -163,13 +164,13 @@ def test_skipped_day_is_accepted_by_statement_numbers_or_the_bank_calendar(cli, 
     def accepted_with(holidays, *, every_business_day):
         with harness.engine.begin() as connection:
             save_calendar(connection, bank, StatementCalendar(holidays, every_business_day))
-            todo = find_cases(connection, TaskKind.MISSING_STATEMENTS, Overdue(60, 60), None).items
+            todo = find_cases(connection, MISSING_STATEMENTS, Overdue(60, 60), None).items
             accounts = find_operating_accounts(connection, comparable(account))
             found = [
                 all(result.ok for result in reconcile_accounts(connection, accounts, day))
                 for day in (date(2020, 11, 17), date(2020, 11, 19))
             ]
-        assert any(bank in case["detail"] for case in todo), "years of silence"
+        assert any(bank in case.detail for case in todo), "years of silence"
         return found
 
     assert accepted_with((), every_business_day=True) == [True, False]

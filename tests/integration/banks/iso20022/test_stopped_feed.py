@@ -5,7 +5,8 @@ from datetime import UTC, datetime, timedelta
 from sqlalchemy import text
 
 from holdfast.office.bank.accounts.commands import AddBankAccount
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.bank.todo import MISSING_STATEMENTS
+from holdfast.office.todo_list import Overdue, find_cases
 from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
@@ -28,8 +29,8 @@ def test_silent_statement_feed_or_unconfirmed_payment_creates_a_to_do(bank, harn
     def to_do():
         with bank.engine.begin() as connection:
             connection.execute(text(f"SET LOCAL ROLE {role_name('viewer')}"))
-            cases = find_cases(connection, TaskKind.MISSING_STATEMENTS, Overdue(60, 60), None).items
-        return " ".join(case["detail"] for case in cases)
+            cases = find_cases(connection, MISSING_STATEMENTS, Overdue(60, 60), None).items
+        return " ".join(case.detail for case in cases)
 
     assert not to_do()
     statement(15)

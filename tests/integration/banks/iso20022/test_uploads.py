@@ -15,7 +15,8 @@ from banks.iso20022.payments import file_store, store
 from banks.iso20022.transport import sftp
 from banks.iso20022.transport.upload_stages import Resolution
 from holdfast.doctor.bank import check_bank_files
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.bank.todo import BANK_FILES
+from holdfast.office.todo_list import Overdue, find_cases
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.iso_connector import die
@@ -70,8 +71,8 @@ def clock(monkeypatch):
 
 def to_do(connector):
     with connector.engine.connect() as connection:
-        cases = find_cases(connection, TaskKind.BANK_FILES, Overdue(60, 60), None).items
-    return [case["id"] for case in cases if case["variant"] == "unknown"]
+        cases = find_cases(connection, BANK_FILES, Overdue(60, 60), None).items
+    return [case.id for case in cases if case.variant == "unknown"]
 
 
 def resolve(connector, file, resolution):

@@ -8,7 +8,6 @@ import pytest
 
 from holdfast.cli.app import main
 from holdfast.console.forms.catalogue import FORMS
-from holdfast.console.web import TEMPLATE_FOLDERS
 from tests.integration.holdfast.console.chores import a_credit
 from tests.integration.holdfast.console.office import open_office, text_of, value_of
 from tests.integration.workers.payout.identity.verification.verification_support import require
@@ -50,13 +49,6 @@ def test_every_form_enforces_its_required_fields_and_shows_no_command_line_terms
         refused = ada.submit(f"/actions/{name}")
         assert refused.status_code == 422, name
         assert "fill it in" in refused.text, name
-
-
-def test_every_action_button_links_to_an_existing_form():
-    templates = "".join(path.read_text() for folder in TEMPLATE_FOLDERS for path in folder.iterdir())
-    named = set(re.findall(r'ui\.action\("([^"]*)"', templates))
-    assert len(named) > 20
-    assert named - FORMS.keys() == set()
 
 
 @pytest.mark.parametrize("typed", ["1234.5", "1,234.50", "1234.50 EUR"])

@@ -14,9 +14,9 @@ from banks.settlements.store import insert_parts
 from holdfast.console.app import ROUTES
 from holdfast.console.formats import money
 from holdfast.office.overview.figures import FlowReader, read_incoming_parts, read_totals
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.repair.quarantine import pages as quarantine
 from holdfast.office.sellers import pages as seller
+from holdfast.office.todo_list import Overdue, all_kinds, find_cases
 from infra.settings import PausePayoutsOn
 from tests.integration.holdfast.console.books import ACCOUNT, SHOP, a_message, an_order
 from tests.integration.holdfast.console.office import pages_of, text_of
@@ -142,7 +142,10 @@ def test_incrementally_read_daily_totals_equal_a_full_read(office):
 
 def test_every_kind_of_task_lists_its_cases(office):
     with office.harness.engine.connect() as connection:
-        found = {kind: len(find_cases(connection, kind, Overdue(0, 0), None).items) for kind in TaskKind}
+        found = {
+            name: len(find_cases(connection, kind, Overdue(0, 0), None).items)
+            for name, kind in all_kinds().items()
+        }
     assert {kind for kind, cases in found.items() if cases} >= {
         "reviews",
         "suspense",

@@ -10,8 +10,9 @@ from sqlalchemy import text as sql
 
 from holdfast.cli.app import main
 from holdfast.launcher.catalogue import PROCESSES
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
+from holdfast.office.keys.todo import EXPIRING_KEYS
 from holdfast.office.suspense.lists import SuspenseFilter, find_suspense
+from holdfast.office.todo_list import Overdue, find_cases
 from infra.postgres.roles import role_name
 from tests.integration.holdfast.console.books import ACCOUNT, an_order
 from tests.integration.holdfast.console.chores import a_credit, add_suspense, unpaid_orders
@@ -169,8 +170,8 @@ def test_expiring_key_is_listed_unless_another_replaces_it_in_time(office, key, 
     with office.harness.engine.connect() as connection:
         key_id, *_ = [connection.scalar(add, plain | overrides) for overrides in (key, *others)]
         connection.execute(sql(f"SET LOCAL ROLE {role_name('viewer')}"))
-        cases = find_cases(connection, TaskKind.EXPIRING_KEYS, Overdue(1, 1), None).items
-    assert any(key_id in case["detail"] for case in cases) == is_listed
+        cases = find_cases(connection, EXPIRING_KEYS, Overdue(1, 1), None).items
+    assert any(key_id in case.detail for case in cases) == is_listed
 
 
 def test_failed_audit_checks_are_listed_until_they_pass(office, ada, monkeypatch):

@@ -16,7 +16,7 @@ from sqlalchemy import Engine, text
 from accounting.journal.postings import roll_up_postings
 from holdfast.exporter.todo import TODO_GAUGES, read_todo_gauges
 from holdfast.monitoring.gauges import GAUGES, read_gauges
-from holdfast.office.overview.tasks import Overdue, TaskKind
+from holdfast.office.todo_list import Overdue, all_kinds
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
@@ -84,7 +84,7 @@ def test_viewer_role_can_read_every_kind_of_todo_item(engine, harness):
             {sample.labels["kind"]: sample.value for sample in family.samples}
             for family in read_todo_gauges(connection, Overdue(60, 60))
         )
-    assert items.keys() == oldest.keys() == set(TaskKind)
+    assert items.keys() == oldest.keys() == all_kinds().keys()
     assert (items["failed_audit"], items["data_loss"], oldest["data_loss"]) == (1, 0, 0)
     assert oldest["failed_audit"] >= 7_200
 

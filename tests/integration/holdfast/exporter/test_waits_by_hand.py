@@ -11,7 +11,8 @@ from banks.iso20022.watch import report_problems, statement_problems
 from holdfast.exporter import by_hand
 from holdfast.exporter.todo import read_todo_gauges
 from holdfast.office.bank.accounts.commands import ConfirmQuietDays
-from holdfast.office.overview.tasks import Overdue, Task, TaskKind
+from holdfast.office.bank.todo import MISSING_STATEMENTS
+from holdfast.office.todo_list import Overdue, Task
 from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.commands import execute
@@ -103,7 +104,7 @@ def test_wait_gauge_for_fridays_missing_bank_export_starts_counting_on_monday(co
 def test_missing_statement_age_skips_the_easter_holidays(connector, monkeypatch):
     thursday = datetime(2026, 4, 2, tzinfo=UTC)
     monkeypatch.setattr(by_hand, "read_now", lambda _connection: datetime(2026, 4, 7, 7, tzinfo=UTC))
-    tasks = {TaskKind.MISSING_STATEMENTS: Task(TaskKind.MISSING_STATEMENTS, 1, thursday)}
+    tasks = {MISSING_STATEMENTS: Task(MISSING_STATEMENTS, 1, thursday)}
     with connector.engine.begin() as connection:
         _, todo, _ = by_hand.read_by_hand_gauges(connection, tasks)
     ages = {sample.labels["kind"]: sample.value for sample in todo.samples}

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from holdfast.office.overview.tasks import TaskKind
+from holdfast.office.books.todo import SHORTFALL
 from tests.integration.holdfast.office.bank.marketplace import debit, pauses
 from tests.workflow_support.iso_connector import publish
 
@@ -17,7 +17,7 @@ def test_day_close_waits_until_every_payment_of_an_assigned_debit_is_booked(mark
     market.run_client()
     day = market.end_day(debit(3_000))
     assert day not in market.close_days()
-    assert market.to_do(TaskKind.SHORTFALL) == []
+    assert market.to_do(SHORTFALL) == []
 
     assign(market, file)
     market.connector.reader.read_new()
@@ -47,7 +47,7 @@ def test_unassigned_debit_pauses_payouts_after_one_business_day(market):
     market.pass_hours(1)
     assert thursday in market.close_days()
     assert "money is missing" in pauses(market)[0]["reason"]
-    assert [case["amount"] for case in market.to_do(TaskKind.SHORTFALL)] == [3_000]
+    assert [case.amount for case in market.to_do(SHORTFALL)] == [3_000]
     assign(market, file)
     market.run_connector()
 

@@ -3,8 +3,9 @@
 import pytest
 
 from holdfast.monitoring.gauges import read_gauges
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.refunds.decision_commands import RequestRefund
+from holdfast.office.refunds.todo import CARD_REFUNDS
+from holdfast.office.todo_list import Overdue, find_cases
 from tests.integration.command_support.client_accounts import BY_TWO
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, order_paid
@@ -31,7 +32,7 @@ def overdue(shop):
     """Return the alert's value, which must be the to-do list's."""
     with shop.harness.engine.connect() as connection:
         [gauge] = [gauge for gauge in read_gauges(connection) if gauge.name == "holdfast_card_items_overdue"]
-        listed = find_cases(connection, TaskKind.CARD_REFUNDS, Overdue(0, 0), None).items
+        listed = find_cases(connection, CARD_REFUNDS, Overdue(0, 0), None).items
     assert [sample.value for sample in gauge.samples if sample.labels["what"] == "cases"] == [len(listed)]
     return len(listed)
 
@@ -79,7 +80,7 @@ def test_freeze_with_a_booked_chargeback_is_not_reported_as_awaiting_one(cli, sh
 
     def explanations():
         with shop.harness.engine.connect() as connection:
-            [task] = find_cases(connection, TaskKind.CARD_REFUNDS, Overdue(0, 0), None).items
+            [task] = find_cases(connection, CARD_REFUNDS, Overdue(0, 0), None).items
         listed = cli("dispute", "list", "--shop", shop.id).out
         trace = cli("trace", "--shop", shop.id, "--case", "dp_1").out
         return task.detail, listed, trace

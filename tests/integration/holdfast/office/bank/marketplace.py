@@ -11,7 +11,7 @@ from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments.store import claim_journal
 from banks.iso20022.profile import read_profile
-from holdfast.office.overview.tasks import Overdue, find_cases
+from holdfast.office.todo_list import Overdue, find_cases
 from tests.integration.command_support.client_accounts import BY_TWO, record_closed_days
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.workflow_support import iso_files as iso

@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.office.overview.tasks import TaskKind
+from holdfast.office.bank.todo import BANK_FILES
 from tests.integration.holdfast.office.bank.marketplace import EVIDENCE, SALES, debit
 from tests.workflow_support.iso_connector import die
 
@@ -165,7 +165,7 @@ def test_waiting_file_is_shown_until_the_client_collects_it(market, file):
             market.cli("bank", "files", "show", file).out,
             market.cli("trace", "--shop", market.shop.id, "--withdrawal", withdrawal, "--json").out,
             market.cli("trace", "--transfer", payment).out,
-            " ".join(case["detail"] for case in market.to_do(TaskKind.BANK_FILES)),
+            " ".join(case.detail for case in market.to_do(BANK_FILES)),
         )
 
     for view in read_views():

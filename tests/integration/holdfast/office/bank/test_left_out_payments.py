@@ -2,7 +2,8 @@
 
 import pytest
 
-from holdfast.office.overview.tasks import TaskKind
+from holdfast.office.bank.todo import BANK_FILES
+from holdfast.office.books.todo import SHORTFALL
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.holdfast.office.bank.marketplace import EVIDENCE, SALES, debit, pauses
 from tests.workflow_support.iso_connector import die, shown
@@ -42,7 +43,7 @@ def leave_out_first(market, file):
 
 
 def partly_paid(market):
-    return [case for case in market.to_do(TaskKind.BANK_FILES) if case["variant"] == "partly_paid"]
+    return [case for case in market.to_do(BANK_FILES) if case.variant == "partly_paid"]
 
 
 def test_day_waits_for_a_smaller_debit_that_names_the_file(market, file):
@@ -50,7 +51,7 @@ def test_day_waits_for_a_smaller_debit_that_names_the_file(market, file):
     [entry] = market.debits_in_suspense()
     assert [fit["file"] for fit in entry["files"]] == [file]
     assert day not in market.close_days()
-    assert market.to_do(TaskKind.SHORTFALL) == []
+    assert market.to_do(SHORTFALL) == []
 
     market.succeed(*leave_out_first(market, file))
     market.run_connector()
@@ -114,7 +115,7 @@ def test_to_do_list_asks_about_a_payment_that_single_debits_have_left(market, fi
     _, second, third = market.payments(file)
     assert partly_paid(market) == []
     market.end_day(debit(2_000, end_to_end_id=second), debit(4_000, end_to_end_id=third))
-    assert [(case["id"], case["amount"]) for case in partly_paid(market)] == [(file, 1_000)]
+    assert [(case.id, case.amount) for case in partly_paid(market)] == [(file, 1_000)]
     market.succeed(*leave_out_first(market, file))
     assert partly_paid(market) == []
 

@@ -6,7 +6,7 @@ If both accounts are IBANs, it also pauses payouts.
 
 import pytest
 
-from holdfast.office.overview.tasks import TaskKind
+from holdfast.office.bank.todo import OTHER_PAYEES
 from infra.postgres.revisions import PREVIOUS_REVISION
 from tests.integration.holdfast.office.bank.marketplace import ACCOUNTS, EVIDENCE, SALES, debit, pauses
 from tests.workflow_support import iso_files as iso
@@ -24,7 +24,7 @@ def file(market):
 
 
 def reviews(market):
-    return [case["id"] for case in market.to_do(TaskKind.OTHER_PAYEES)]
+    return [case.id for case in market.to_do(OTHER_PAYEES)]
 
 
 def review(market, file):

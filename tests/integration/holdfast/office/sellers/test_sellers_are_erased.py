@@ -10,11 +10,12 @@ from sqlalchemy import text
 from accounting.errors import CommandFailed
 from accounting.retention.personal_data import overwrite_payees
 from banks.iso20022.payments.retention_store import erase_payers
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.sellers.clawback_commands import AddClawback, UndoClawback
 from holdfast.office.sellers.commands import FreezeSeller, UnfreezeSeller
 from holdfast.office.sellers.erasure.commands import EraseSeller
 from holdfast.office.sellers.password_commands import ResetPassword
+from holdfast.office.sellers.todo import ERASED_SELLERS
+from holdfast.office.todo_list import Overdue, find_cases
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import count_under_other_keys
 from infra.postgres.roles import grant_roles, role_name
@@ -62,8 +63,8 @@ def to_do(harness, seller):
     with harness.engine.connect() as connection:
         grant_roles(connection)
         connection.execute(text(f"SET LOCAL ROLE {role_name('viewer')}"))
-        cases = find_cases(connection, TaskKind.ERASED_SELLERS, Overdue(0, 0), None).items
-    return [(case["detail"], case["amount"], case["currency"]) for case in cases if case["id"] == seller]
+        cases = find_cases(connection, ERASED_SELLERS, Overdue(0, 0), None).items
+    return [(case.detail, case.amount, case.currency) for case in cases if case.id == seller]
 
 
 def come_back(harness, platform, seller):

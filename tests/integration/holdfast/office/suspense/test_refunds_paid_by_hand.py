@@ -8,10 +8,11 @@ from sqlalchemy import text
 
 from accounting.errors import CommandFailed
 from accounting.safeguarding.shortfall_store import find_shortfalls
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.refunds.commands import RetryRefund
+from holdfast.office.refunds.todo import FAILED_REFUNDS
 from holdfast.office.suspense.commands import BookCharge
 from holdfast.office.suspense.refund_commands import MatchRefund
+from holdfast.office.todo_list import Overdue, find_cases
 from infra.postgres.roles import grant_roles, role_name
 from infra.settings import PausePayoutsOn
 from tests.integration.command_support.client_accounts import (
@@ -136,10 +137,10 @@ class Case:
     def to_do(self):
         with self.harness.engine.begin() as connection:
             connection.execute(text(f"SET LOCAL ROLE {role_name('viewer')}"))
-            cases = find_cases(connection, TaskKind.FAILED_REFUNDS, Overdue(1, 1), None).items
+            cases = find_cases(connection, FAILED_REFUNDS, Overdue(1, 1), None).items
             shortfalls = find_shortfalls(connection, sum_awaited_debits(connection))
         assert self.currency not in shortfalls
-        return [case for case in cases if case["shop"] == self.shop]
+        return [case for case in cases if case.shop == self.shop]
 
     def ledger(self, account):
         query = "SELECT coalesce(sum(net_minor), 0) FROM balance_lines WHERE (account, currency) = (:a, :c)"
@@ -176,7 +177,7 @@ def test_refund_is_settled_a_day_before_its_debit(case):
     line = case.entry(-1_000)
     case.end_the_day()
     [item] = case.to_do()
-    assert item["target"]["entry"] == line
+    assert item.target["entry"] == line
     case.match(line)
     case.record_days()
     case.assert_paid_once()
@@ -209,8 +210,8 @@ def test_debit_that_was_booked_as_something_else_is_corrected_weeks_later(case, 
     case.end_the_day()
     assert case.check()["ok"] is False
     [item] = case.to_do()
-    assert f"is booked as {booking}" in item["detail"]
-    case.match(item["target"]["entry"])
+    assert f"is booked as {booking}" in item.detail
+    case.match(item.target["entry"])
     case.assert_paid_once()
     assert case.check(debited_on)["difference"] == 0
     case.end_the_day()
@@ -224,7 +225,7 @@ def test_refund_without_a_debit_fails_the_check_after_a_week(case):
     case.end_the_day()
     assert case.check()["ok"] is False
     [item] = case.to_do()
-    assert "no debit has its amount" in item["detail"]
+    assert "no debit has its amount" in item.detail
 
 
 @pytest.mark.release

@@ -8,9 +8,10 @@ from sqlalchemy.exc import IntegrityError
 
 from accounting.journal.postings import SellerCurrency
 from holdfast.office.orders.delivery_commands import RecordDeliveries
+from holdfast.office.orders.todo import DELIVERIES
 from holdfast.office.overview.figures import read_due
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.refunds.decision_commands import ResolveDispute
+from holdfast.office.todo_list import Overdue, find_cases
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,
@@ -67,12 +68,12 @@ def scan(harness, shop):
 
 def todo_cases(harness, shop):
     with harness.engine.connect() as connection:
-        cases = find_cases(connection, TaskKind.DELIVERIES, Overdue(0, 0), None)
-    return [case for case in cases.items if case["shop"] == shop]
+        cases = find_cases(connection, DELIVERIES, Overdue(0, 0), None)
+    return [case for case in cases.items if case.shop == shop]
 
 
 def todo(harness, shop):
-    return [(case["id"], case["amount"]) for case in todo_cases(harness, shop)]
+    return [(case.id, case.amount) for case in todo_cases(harness, shop)]
 
 
 def status_of(harness, shop, order):
@@ -127,7 +128,7 @@ def test_recording_one_todo_item_pays_no_other_seller_of_the_cart(harness, clock
     held_order(harness, shop, splits={SELLER: 6_000, "s-2": 4_000})
     passes(harness, clock, 30 * DAY)
     scan(harness, shop)
-    [target] = (case["target"] for case in todo_cases(harness, shop) if case["amount"] == 6_000)
+    [target] = (case.target for case in todo_cases(harness, shop) if case.amount == 6_000)
     execute(harness, RecordDeliveries(**target | {"order": (target["order"],)}, why="carrier confirms"))
     harness.run()
     assert_released_after_a_period(harness, clock, shop, 6_000)

@@ -10,8 +10,9 @@ from sqlalchemy import text
 from accounting.errors import CommandFailed
 from holdfast.office.cards.loss_commands import AssignLoss, WithdrawLoss
 from holdfast.office.history.order_history import trace_order
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.refunds.card_commands import CancelRefund
+from holdfast.office.refunds.todo import WON_DISPUTES
+from holdfast.office.todo_list import Overdue, find_cases
 from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.workers.payment.settlements.card_support import (
     SIGNS,
@@ -323,8 +324,8 @@ def test_chargeback_reversed_after_refund_resolution_is_a_task_until_refund_canc
 
     def cases():
         with shop.harness.engine.connect() as connection:
-            found = find_cases(connection, TaskKind.WON_DISPUTES, Overdue(60, 60), None).items
-        return [(case["detail"], case["amount"], case["target"]) for case in found if case["shop"] == shop.id]
+            found = find_cases(connection, WON_DISPUTES, Overdue(60, 60), None).items
+        return [(case.detail, case.amount, case.target) for case in found if case.shop == shop.id]
 
     send(shop, "dispute.opened", dispute_id=dispute_id, order_id=order["order_id"], reason="fraud")
     send(shop, "dispute.resolved", dispute_id=dispute_id, refunds=[{"seller_id": "s-1", "amount": 4_000}])

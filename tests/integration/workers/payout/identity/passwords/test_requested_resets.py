@@ -3,9 +3,10 @@
 import pytest
 
 from accounting.errors import CommandFailed
-from holdfast.office.overview.tasks import Overdue, TaskKind, find_cases
 from holdfast.office.payouts.commands import ApproveWithdrawal
 from holdfast.office.sellers.password_commands import ResetPassword
+from holdfast.office.sellers.todo import PASSWORD_RESETS
+from holdfast.office.todo_list import Overdue, find_cases
 from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
@@ -39,8 +40,8 @@ def ask(market, seller="ada"):
 
 def to_do(market):
     with market.harness.engine.connect() as connection:
-        cases = find_cases(connection, TaskKind.PASSWORD_RESETS, Overdue(1, 1), None).items
-    return [case["target"] for case in cases if case["shop"] == market.shop]
+        cases = find_cases(connection, PASSWORD_RESETS, Overdue(1, 1), None).items
+    return [case.target for case in cases if case.shop == market.shop]
 
 
 def decide(market, by, seller="ada", **options):

@@ -1,0 +1,40 @@
+"""To-do items about orders whose money stays held."""
+
+from typing import Final
+
+from accounting.facts import (
+    awaits_delivery_sql,
+    left_of_hold_sql,
+)
+from holdfast.office.orders.delivery_commands import RecordDeliveries
+from holdfast.office.todo_list import SHOP_AND_AMOUNT, TodoKind, cases_sql, object_sql
+
+PAUSED_RELEASES: Final = TodoKind(
+    name="paused_releases",
+    rank=80,
+    title="Resume paused releases",
+    advice="Sellers' money stays held. Resume once the shop can send disputes again.",
+    is_urgent=True,
+    queries=[cases_sql("release_pauses WHERE resumed_at IS NULL", "paused_at", "shop_id")],
+    screen="/shops",
+)
+DELIVERIES: Final = TodoKind(
+    name="deliveries",
+    rank=270,
+    title="Follow up overdue deliveries",
+    advice="Their money stays held. Ask the shop to report or postpone the delivery, or to refund the buyer.",
+    queries=[
+        cases_sql(
+            f"""holds AS h WHERE state = 'held' AND {awaits_delivery_sql("h")} AND missed_deadline IS NOT NULL
+                AND (SELECT charged_back_at IS NULL FROM payments WHERE payment_id = h.payment_id)""",
+            "missed_deadline",
+            "hold_id",
+            what="'order'",
+            id="order_id",
+            detail="'seller ' || seller_id",
+            target=object_sql(shop="shop_id", order="order_id", seller="seller_id"),
+            **SHOP_AND_AMOUNT | {"amount": left_of_hold_sql("h")},
+        )
+    ],
+    buttons={None: {RecordDeliveries: "Record the delivery"}},
+)
