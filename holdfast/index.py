@@ -26,6 +26,8 @@ class Index(TypedDict):
     """The target of each subcommand: a function, an operator command or a `CustomCommand`."""
     commands: dict[str, str]
     """The target of each operator command, by the name that stored requests use."""
+    actions: list[str]
+    """The modules that declare kinds of action."""
     pages: list[str]
     """The target of each tuple of the console's routes."""
 

@@ -8,6 +8,7 @@ from pkgutil import walk_packages
 from typing import Final
 
 from accounting.actions.command import BaseCommand
+from accounting.actions.kinds import ActionKind
 from holdfast.cli.declarations import CustomCommand, Group
 from holdfast.command_names import current_name
 from holdfast.index import PATH, Index
@@ -42,14 +43,20 @@ def _add_once(table: dict[str, str], words: str, value: str) -> None:
 
 def _empty_index() -> Index:
     sections = {heading: words.split() for heading, words in _SECTIONS.items()}
-    return Index(sections=sections, summaries={}, groups={}, subcommands={}, commands={}, pages=[])
+    return Index(
+        sections=sections, summaries={}, groups={}, subcommands={}, commands={}, actions=[], pages=[]
+    )
 
 
 def build_index() -> Index:
     """Import every module that may declare something, and list what it declares."""
     index = _empty_index()
     plain_commands = {}
-    for target, value in _find_declarations():
+    declarations = dict(_find_declarations())
+    with_actions = (target for target, value in declarations.items() if isinstance(value, ActionKind))
+    modules = {target.partition(":")[0] for target in with_actions}
+    index["actions"] = sorted(module for module in modules if module.endswith(".actions"))
+    for target, value in declarations.items():
         if isinstance(value, Group):
             _add_once(index["groups"], value.words, value.help)
         elif isinstance(value, CustomCommand):

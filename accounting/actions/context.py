@@ -10,6 +10,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, Engine
 
 from accounting.actions.approval_limits_store import BoundKind, find_bound, use_bound
+from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Policy
 from accounting.actions.store import Action, is_registered, record_actions
 from accounting.amounts import money
@@ -135,12 +136,12 @@ class Context:
             return self.session.request.first_approver
         return None if are_logins_enforced(self.connection) else drafted_by
 
-    def record(self, action: str, subject: str, details: Mapping[str, object] | None = None) -> None:
+    def record(self, action: ActionKind, subject: str, details: Mapping[str, object] | None = None) -> None:
         """Log an action with its operators and reason; `details` must hold no secret."""
         approver = {"second_operator": self.approver} if self.session.policy.what else {}
         self.record_each(action, [(subject, {**(details or {}), **approver})])
 
-    def record_each(self, action: str, changes: Iterable[tuple[str, Mapping[str, object]]]) -> None:
+    def record_each(self, action: ActionKind, changes: Iterable[tuple[str, Mapping[str, object]]]) -> None:
         """Log one action for each subject and its details, in one statement."""
         session = self.session
         request = session.request
@@ -148,7 +149,7 @@ class Context:
         actions = [
             Action(
                 operator=self.operator,
-                action=action,
+                action=action.name,
                 subject=subject,
                 why=session.why,
                 details={**details, **approval},

@@ -4,6 +4,8 @@ from collections.abc import Collection
 from dataclasses import KW_ONLY, dataclass
 from enum import Enum, Flag, StrEnum, auto
 
+from accounting.actions.kinds import ActionKind
+
 
 class Role(StrEnum):
     """An operator's role."""
@@ -62,8 +64,8 @@ class SecondCall:
     topic: str
     about: tuple[str, ...]
     """The options whose values identify the proposal in both runs."""
-    maker_action: str
-    """The name under which the first operator's run appears in the action log."""
+    maker_action: ActionKind
+    """The action under which the first operator's run appears in the action log."""
     approve: str
     """The command that approves the proposal; `proposal approve` runs it for the checker."""
     alternatives: tuple[str, ...] = ()

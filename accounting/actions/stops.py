@@ -14,6 +14,7 @@ from sqlalchemy import Connection
 
 from accounting.actions.command import Command, Rule
 from accounting.actions.context import CommandSession
+from accounting.actions.kinds import ActionKind
 from accounting.actions.result import Result, moment
 from accounting.actions.stop_store import PauseKind, find_later_data_losses, find_later_pauses
 from accounting.actions.store import LoggedAction, find_later_actions
@@ -41,7 +42,7 @@ class Stop:
 
     subject: str
     """Its subject in the action log."""
-    actions: Mapping[str, str]
+    actions: Mapping[ActionKind, str]
     """The operator actions that start or end it, each with its `StopChange.what`."""
     pauses: Collection[tuple[PauseKind, str]] = ()
     """The pauses that stop the same money, each with its shop or `ALL_SHOPS`. Workers start them too."""
@@ -70,10 +71,11 @@ class Stop:
     def _find_changes(
         self, connection: Connection, proposal_id: int, since: datetime
     ) -> Iterator[StopChange]:
-        later = find_later_actions(connection, self.subject, self.actions.keys(), since=since)
+        what = {kind.name: text for kind, text in self.actions.items()}
+        later = find_later_actions(connection, self.subject, what.keys(), since=since)
         of_others = [action for action in later if action.proposal_id != proposal_id]
         for action in self.select(of_others):
-            yield StopChange(action.acted_at, action.operator, self.actions[action.action], action.reason)
+            yield StopChange(action.acted_at, action.operator, what[action.action], action.reason)
 
         for pause in find_later_pauses(connection, self.pauses, since=since):
             yield StopChange(pause.paused_at, pause.paused_by, pause.kind.as_event, pause.reason)

@@ -61,7 +61,9 @@ def carry_over_first_approvals(connection: Connection, *, seconds: int) -> None:
         }
         latest = _lock_latest(connection, draft)
         if latest is None and draft.is_before_logins and draft.login is not None:
-            _insert(connection, draft, values | {"roles": [*map(str, policy.area.value)]}, call.maker_action)
+            _insert(
+                connection, draft, values | {"roles": [*map(str, policy.area.value)]}, call.maker_action.name
+            )
         elif latest is not None and latest.topic != values["topic"] and latest.is_pending:
             # The new form of the topic marks it as carried over.
             connection.execute(

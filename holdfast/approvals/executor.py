@@ -202,7 +202,7 @@ class Executor:
         maker = None if first is None else first.proposed_by
         executed = ExecutedProposal(request.proposal_id, actor.login, request.proposed_at, maker)
         result = command.run(replace(session, request=executed), within=connection, rule=rule)
-        proposes = bool(session.actions) and session.actions[0].action == call.maker_action
+        proposes = bool(session.actions) and session.actions[0].action == call.maker_action.name
         if proposes and request.state != ProposalState.GIVEN:
             number = request.proposal_id
             raise CommandFailed(

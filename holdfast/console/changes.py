@@ -5,16 +5,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from holdfast.approvals.catalogue import all_actions
 from holdfast.approvals.describe import format_details
-from holdfast.console.formats import capitalized, is_account_field, label, masked, words
+from holdfast.console.formats import action_label, capitalized, is_account_field, masked, words
 
 _AMOUNT: Final = re.compile(r"([0-9,]+)((?:\.[0-9]+)? [A-Z]{3})")
 _UNSET: Final = "not set"
-# Ids that only Holdfast reads, and the currency, which each amount shows.
-_LEFT_OUT: Final = frozenset(
-    {"claim_id", "credit_id", "debit_id", "hold_id", "payment_id", "payout_id", "return_id", "freeze_id"}
-    | {"dispute_key", "line_key", "refund_key", "settlement_key", "line_id", "currency"}
-)
 _LABELS: Final = {
     "fee_bps": "Fee (basis points)",
     "first_name": "Proposed by",
@@ -55,12 +51,15 @@ def describe_action(action: Mapping[Any, Any]) -> Described:
             for name in new | old
             if old.get(name) != new.get(name)
         ]
-    shown = {name: value for name, value in details.items() if name not in _LEFT_OUT}
+    kind = all_actions().get(action["action"])
+    # Each amount shows its currency.
+    left_out = ("currency", *(kind.internal_ids if kind else ()))
+    shown = {name: value for name, value in details.items() if name not in left_out}
     facts = sorted(as_pairs(shown), key=lambda pair: not _AMOUNT.fullmatch(pair[1]))
     texts = [*(new for _, _, new in changed), *(text for _, text in facts)]
     if details.get("currency") and not any(map(_AMOUNT.fullmatch, texts)):
         facts.append(("Currency", str(details["currency"])))
-    return Described(label(action["action"], "action"), action["subject"], changed, facts)
+    return Described(action_label(action["action"]), action["subject"], changed, facts)
 
 
 def as_pairs(values: Mapping[str, Any]) -> Pairs:

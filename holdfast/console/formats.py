@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 from markupsafe import Markup
 
 from accounting.amounts import check_currency, parse_amount
+from holdfast.approvals.catalogue import all_actions
 from holdfast.console.labels import LABELS, TONES
 from infra.crypto.destinations import mask_iban
 from infra.documents import printable
@@ -102,6 +103,12 @@ def words(name: str | None) -> str:
 def label(name: str | None, kind: str = "") -> str:
     """Return the display name of a stored state or name; `kind` is a key of `LABELS`."""
     return capitalized(LABELS.get(kind, {}).get(name or "") or LABELS[""].get(name or "") or words(name))
+
+
+def action_label(name: str) -> str:
+    """Return the display name of an operator action; the stored one, if only a later release knows it."""
+    kind = all_actions().get(name)
+    return capitalized(kind.label) if kind else name
 
 
 def tone(state: str) -> str:

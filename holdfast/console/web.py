@@ -64,6 +64,7 @@ _FILTERS: Final = (
     formats.labelled,
     formats.without_accounts,
     formats.label,
+    formats.action_label,
     formats.tone,
     formats.grouped,
     explain,

@@ -20,6 +20,8 @@ from sqlalchemy import (
     text,
 )
 
+from accounting.actions.kinds import SubjectKind
+from holdfast.approvals.catalogue import all_actions, find_action_names
 from infra.postgres.states import ProposalState, RecordState
 from infra.postgres.tables import operator_actions, proposals, recorded_messages
 from ledger.ids import ShopId
@@ -96,9 +98,18 @@ def read_body(connection: Connection, record_id: UUID, *, max_bytes: int) -> byt
 
 
 def find_actions(
-    connection: Connection, *, operator: str | None = None, subject: str | None = None, after: str | None
+    connection: Connection,
+    *,
+    operator: str | None = None,
+    subject: str | None = None,
+    kind: SubjectKind | None = None,
+    after: str | None,
 ) -> Page[RowMapping]:
-    """Return operators' actions, the latest first; `operator` may have proposed or approved them."""
+    """
+    Return operators' actions, the latest first; `operator` may have proposed or approved them.
+
+    `kind` says what `subject` names. Without it, the actions on everything with that id are returned.
+    """
     approver = _A.details["second_operator"].astext
     query = select(
         _A.action_id,
@@ -112,24 +123,35 @@ def find_actions(
         approver.label("approver"),
     )
     if subject is not None:
-        query = query.where(_is_about(connection, subject))
+        query = query.where(_is_about(kind, subject) if kind else _has_id(connection, subject))
     if operator is not None:
         query = query.where(or_(_A.operator == operator, approver == operator))
     return read_page(connection, query, ("action_id",), after, descending=True)
 
 
-def _is_about(connection: Connection, subject: str) -> ColumnElement[bool]:
-    """Match a subject's actions, also those that are logged under other words or under another record."""
-    if not is_shop(connection, ShopId(subject)):
-        return _A.subject.in_([subject, f"seller {subject}"])
-    return or_(
-        _A.subject.in_([subject, f"shop {subject} as a whole", f"each seller of {subject}"]),
-        # These are logged under their bank credit, and a provider under its name.
-        and_(
-            _A.action.in_(["balances_carried_over", "deposit_booked"]), _A.details["shop"].astext == subject
-        ),
-        and_(_A.action == "provider_added", _A.details["after"]["shop_id"].astext == subject),
-    )
+def _has_id(connection: Connection, subject: str) -> ColumnElement[bool]:
+    kind = SubjectKind.SHOP if is_shop(connection, ShopId(subject)) else SubjectKind.SELLER
+    return or_(_A.subject == subject, _is_about(kind, subject))
+
+
+def _is_about(kind: SubjectKind, subject: str) -> ColumnElement[bool]:
+    """Match a subject's actions, also those on its withdrawal limits, and those that name it as the shop."""
+    matches = [_is_logged_under(kind, subject)]
+    if kind is SubjectKind.SELLER:
+        matches.append(_is_logged_under(SubjectKind.WITHDRAWAL_LIMITS, f"seller {subject}"))
+    if kind is SubjectKind.SHOP:
+        scopes = (f"shop {subject} as a whole", f"each seller of {subject}")
+        matches.append(_is_logged_under(SubjectKind.WITHDRAWAL_LIMITS, *scopes))
+        matches += [
+            and_(_A.action == action.name, _A.details[action.shop_detail].astext == subject)
+            for action in all_actions().values()
+            if action.shop_detail
+        ]
+    return or_(*matches)
+
+
+def _is_logged_under(kind: SubjectKind, *subjects: str) -> ColumnElement[bool]:
+    return and_(_A.subject.in_(subjects), _A.action.in_(find_action_names(kind)))
 
 
 def has_logged_action(connection: Connection, proposal_id: int) -> bool:

@@ -7,7 +7,6 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.journal.platform_balance import find_platform_balance
-from holdfast.approvals.describe import format_rates
 from holdfast.console.changes import Pairs, as_pairs
 from holdfast.console.formats import link_to, money, url
 from holdfast.console.forms import figure_store as form_figures
@@ -16,6 +15,7 @@ from holdfast.office.bank.files.bank_list_commands import find_list_period
 from holdfast.office.payouts.terms_changes import label_terms
 from holdfast.office.refunds.decision_store import find_order_refunds
 from holdfast.office.sellers.figures import read_seller_figures
+from holdfast.office.shops.actions import SHOP_TERMS_CHANGED
 from holdfast.office.shops.balances import read_shop_balances
 from holdfast.office.suspense.lists import SuspenseFilter, sum_suspense
 from ledger.accounts import NO_SELLER
@@ -67,7 +67,10 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
         subject.currency = form_figures.find_account_currency(connection, bank, account) or ""
     if command == "shop update" and (terms := form_figures.find_terms(connection, shop)):
         subject.facts.append(
-            ("Terms now", " · ".join(": ".join(pair) for pair in as_pairs(format_rates(terms))))
+            (
+                "Terms now",
+                " · ".join(": ".join(pair) for pair in as_pairs(SHOP_TERMS_CHANGED.format_values(terms))),
+            )
         )
     if command.endswith(" limits") and shop:
         subject.facts += _limits(connection, command, shop, SellerId(values.get("seller", "")))

@@ -10,6 +10,7 @@ from accounting.actions.disclosure import Disclosure
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.day_close.evidence import sign_evidence
+from holdfast.office.books.actions import EVIDENCE_SIGNED
 
 
 class SignEvidence(Disclosure):
@@ -24,5 +25,5 @@ class SignEvidence(Disclosure):
 
     def disclose(self, context: Context) -> Mapping[str, object]:
         evidence = sign_evidence(context.connection, context.session.vault, self.day)
-        context.record("evidence_signed", evidence.name, {"kid": evidence.kid})
+        context.record(EVIDENCE_SIGNED, evidence.name, {"kid": evidence.kid})
         return asdict(evidence)

@@ -15,6 +15,7 @@ from accounting.retention.personal_data import blank_bank_texts, overwrite_payee
 from accounting.retention.personal_store import find_erasures
 from accounting.retention.store import may_archive
 from accounting.retention_runs.archiving import RetentionResult, apply_retention
+from holdfast.office.books.actions import RETENTION_APPLIED
 
 _FILES_NAMED: Final = 5
 
@@ -87,7 +88,7 @@ def _finish(session: CommandSession, folder: Path, done: RetentionResult, erased
     }
     with session.transaction() as context:
         if done.archived or done.removed or any(erased.values()):
-            context.record("retention_applied", "history", counts | ({"erased": erased} if erased else {}))
+            context.record(RETENTION_APPLIED, "history", counts | ({"erased": erased} if erased else {}))
         stored = find_erasures(context.connection)
     lost = find_lost(add_erasures(folder, stored), stored)
     tables = [

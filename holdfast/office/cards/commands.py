@@ -18,6 +18,12 @@ from accounting.cards.order_store import find_orders
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from banks.ibans import check_iban
+from holdfast.office.cards.actions import (
+    DEPOSIT_BOOKED,
+    PROVIDER_ADDED,
+    SETTLEMENT_LINE_RESOLVED,
+    SETTLEMENT_MATCHED,
+)
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId
 from ledger.postings import Posting, PostingKind
@@ -39,7 +45,6 @@ from workers.payment.statement_entries.assignments import require_unassigned_deb
 # Each line is an action that the approver is shown.
 _MAX_LINES_AT_ONCE: Final = 10_000
 _TEXT_LENGTHS: Final = range(4, 141)
-_RESOLVED: Final = "settlement_line_resolved"
 _UNLIMITED_MINOR: Final = 1 << 100
 
 _ProviderArgument = Annotated[
@@ -100,7 +105,7 @@ class AddProvider(Command):
         if after != before:
             store.write_provider(context.connection, after, is_new=before is None)
             context.record(
-                "provider_added", self.name, {"before": before and asdict(before), "after": asdict(after)}
+                PROVIDER_ADDED, self.name, {"before": before and asdict(before), "after": asdict(after)}
             )
             resume_settlements(context.work)
         return Result(
@@ -204,7 +209,7 @@ class MatchSettlement(Command):
         request_booking(context.work, [settlement.settlement_key])
         details = {"bank": settlement.bank_id, "statement_line": self.line}
         details_with_amount = {**details, "amount": amount_minor, "currency": currency}
-        context.record("settlement_matched", "/".join(wanted), details_with_amount)
+        context.record(SETTLEMENT_MATCHED, "/".join(wanted), details_with_amount)
         if entry is None:
             ids = ", ".join(sorted(settlement.settlement_id for settlement in paid))
             return Result(details_with_amount, f"settlements {ids} offset each other")
@@ -230,7 +235,7 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     key = settlement.settlement_key
     subject = f"{settlement.provider}/{settlement.settlement_id}"
     details = {"from_shop": shop_id, "amount": net_minor, "currency": currency}
-    context.record("settlement_matched", subject, details)
+    context.record(SETTLEMENT_MATCHED, subject, details)
     request_booking(context.work, [key])
     paid = f"{amount} of shop {shop_id} pays settlement {settlement.settlement_id}"
     if payable_minor >= net_minor:
@@ -254,7 +259,7 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     # Only the worker may apply a line, so it books both halves together.
     review_store.assign_to_shop(context.connection, [line.line_key])
     resolved = {"order": None, "amount": net_minor, "currency": currency, "reference": line.order_reference}
-    context.record(_RESOLVED, f"{subject}/{line.line_id}", resolved)
+    context.record(SETTLEMENT_LINE_RESOLVED, f"{subject}/{line.line_id}", resolved)
     return Result(
         details | {"line": line.line_id},
         f"{paid}; its line {line.line_id} repeats an earlier payout, and gives the shop that sum",
@@ -339,7 +344,9 @@ class ResolveLine(Command):
             review_store.assign_to_shop(connection, [line.line_key])
         else:
             details["kind"] = self._assign_to_order(context, provider, self.order, line, currency).value
-        context.record(_RESOLVED, self._subject(line), details | {"reference": line.order_reference})
+        context.record(
+            SETTLEMENT_LINE_RESOLVED, self._subject(line), details | {"reference": line.order_reference}
+        )
         to = f"shop {provider.shop_id}" if self.to_shop else f"order {self.order}"
         return Result(details, f"{money(line.gross_minor, currency)} of {self.line} is assigned to {to}")
 
@@ -367,7 +374,7 @@ class ResolveLine(Command):
         review_store.assign_to_shop(context.connection, [line.line_key for line in lines])
         common = {"order": None, "currency": currency}
         context.record_each(
-            _RESOLVED,
+            SETTLEMENT_LINE_RESOLVED,
             [
                 (
                     self._subject(line),
@@ -471,7 +478,7 @@ class BookDeposit(Command):
         resume_settlements(context.work, with_lines=True)
         details = {"shop": self.shop, "amount": entry.amount_minor, "currency": entry.currency}
         source: dict[str, object] = {"line_id": entry.entry_id} | ({"provider": provider} if provider else {})
-        context.record("deposit_booked", f"{self.bank}/{self.line}", details | source)
+        context.record(DEPOSIT_BOOKED, f"{self.bank}/{self.line}", details | source)
         amount = money(entry.amount_minor, entry.currency)
         return Result(details, f"{amount} of {self.line} is booked to the platform balance of {self.shop}")
 

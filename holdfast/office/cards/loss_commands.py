@@ -17,6 +17,7 @@ from accounting.cards.order_store import find_orders
 from accounting.cards.orders import CardOrder
 from accounting.errors import CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.cards.actions import CARD_ORDER_CORRECTED, LOSS_ASSIGNED, LOSS_DISMISSED, LOSS_WITHDRAWN
 from holdfast.office.orders.shop_decisions import valid_event
 from ledger.cards.division import decide_position
 from ledger.cards.matching import match_deductions
@@ -79,7 +80,7 @@ class CorrectCardOrder(Command):
         losses.allocate([structs.replace(order, position=position)])
         resume_settlements(work, with_lines=True)
         details = {"order": self.order, "amount": order.overcharged_minor, "currency": order.currency}
-        context.record("card_order_corrected", f"{self.shop}/{self.order}", details)
+        context.record(CARD_ORDER_CORRECTED, f"{self.shop}/{self.order}", details)
         returned = money(order.overcharged_minor, order.currency)
         return Result(details, f"order {self.order} is corrected; its sellers get {returned} back")
 
@@ -110,7 +111,9 @@ class _LossCommand(Command):
     order: Annotated[fields.Order, Option(help="The order's id.")]
     why: fields.RequiredWhyOption
 
-    def _book(self, context: Context, data: LossEvent, done: str, details: dict[str, object]) -> Result:
+    def _book(self, context: Context, data: LossEvent, details: dict[str, object]) -> Result:
+        is_assigned = isinstance(data, LossAssigned)
+        done = "assigned" if is_assigned else "withdrawn"
         work = context.work
         shop = self.shop
         loss = self.loss
@@ -127,7 +130,8 @@ class _LossCommand(Command):
             )
         if outcome is Recorded.NEW:
             rebook_orders(work, orders)
-            context.record(f"loss_{done}", f"{shop}/{self.order}", {"loss": loss} | details)
+            action = LOSS_ASSIGNED if is_assigned else LOSS_WITHDRAWN
+            context.record(action, f"{shop}/{self.order}", {"loss": loss} | details)
         is_waiting = store.find_losses(work.connection, shop, self.order)[loss].is_waiting
         return Result(
             {"shop": shop, "order": self.order, "loss": loss, "waiting": is_waiting},
@@ -168,7 +172,7 @@ class AssignLoss(_LossCommand):
                 LossShare(seller_id=seller, amount=share_minor) for seller, share_minor in parts.items()
             )
             data = LossAssigned(loss_id=self.loss, order_id=self.order, shares=shares)
-        return self._book(context, data, "assigned", {"parts": parts, "currency": currency})
+        return self._book(context, data, {"parts": parts, "currency": currency})
 
 
 class WithdrawLoss(_LossCommand):
@@ -187,7 +191,7 @@ class WithdrawLoss(_LossCommand):
         context.require_shop(self.shop)
         if self.loss not in store.find_losses(context.work.connection, self.shop, self.order):
             raise CommandFailed(f"order {self.order} has no loss {self.loss}: see `holdfast trace`")
-        return self._book(context, LossWithdrawn(loss_id=self.loss, order_id=self.order), "withdrawn", {})
+        return self._book(context, LossWithdrawn(loss_id=self.loss, order_id=self.order), {})
 
 
 class DismissLoss(Command):
@@ -227,6 +231,6 @@ class DismissLoss(Command):
         if order.has_cases:
             request_case_update(context.work, order.payment_id)
         details = {"order": self.order, "amount": amount_minor, "currency": order.currency}
-        context.record("loss_dismissed", f"{self.shop}/{self.order}", details)
+        context.record(LOSS_DISMISSED, f"{self.shop}/{self.order}", details)
         shared = money(amount_minor, order.currency)
         return Result(details, f"all sellers of order {self.order} share its loss of {shared}")

@@ -12,7 +12,9 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.actions.kinds import SubjectKind
 from accounting.retention.horizon_store import Kind, find_archived_before
+from holdfast.approvals.catalogue import find_action_names
 from holdfast.office.history.timeline import History, Row
 from holdfast.office.payouts.whereabouts import find_whereabouts
 from infra.postgres.arrays import uuid_array
@@ -29,17 +31,6 @@ _DEFERRED_BY = {
     "withdrawals": "payout_id",
     "password_attempts": "attempt_id",
 }
-# How the names of operators' actions begin, by the kind of their subject.
-_ON_SELLERS = (
-    "seller_frozen",
-    "seller_un",
-    "seller_verified",
-    "password_",
-    "destination_",
-    "withdrawal_limits_",
-)
-_ON_WITHDRAWALS = ("withdrawal_", "shop_payout_", "payout_")
-_ON_ORDERS = ("refund_", "dispute_", "delivery_")
 
 
 def read_rows(connection: Connection, statement: str, values: Row) -> list[Row]:
@@ -55,6 +46,7 @@ def values_of(rows: Iterable[Row], column: str) -> list[Any]:
 def collect_history(
     connection: Connection,
     shop_id: ShopId,
+    subject: SubjectKind,
     subject_id: str,
     *,
     status: OrderStatus | WithdrawalStatus | None,
@@ -97,7 +89,7 @@ def collect_history(
         published=_find_published(connection, event_ids, row_ids, moments) if outbox else [],
         dead_letters=_find_dead_letters(connection, row_ids),
         whereabouts=find_whereabouts(connection, values_of(transfers, "end_to_end_id")),
-        actions=_find_actions(connection, shop_id, subject_id, states),
+        actions=_find_actions(connection, shop_id, subject, subject_id, states),
         archived_before=_find_archived_before(connection, states),
     )
 
@@ -206,27 +198,29 @@ def _find_dead_letters(connection: Connection, row_ids: Sequence[UUID]) -> list[
 
 
 def _find_actions(
-    connection: Connection, shop_id: str, subject_id: str, states: dict[str, list[Row]]
+    connection: Connection, shop_id: str, subject: SubjectKind, subject_id: str, states: dict[str, list[Row]]
 ) -> list[Row]:
     """Find operators' actions. A shop may give a seller, an order and a withdrawal the same id."""
-    others = (*_ON_SELLERS, *(_ON_WITHDRAWALS if "payments" in states else _ON_ORDERS))
     # A refund or a resolution is logged under its own id.
     decided_ids = [row["refund_id"] for row in states.get("refunds", ())]
     decided_ids += [row["dispute_id"] for row in states.get("disputes", ())]
-    rows = read_rows(
+    return read_rows(
         connection,
         """
         SELECT acted_at, operator, action, reason, details FROM operator_actions
-        WHERE subject = :subject OR subject = ANY(CAST(:decided AS text[])) AND details ->> 'order' = :id
+        WHERE subject = :subject AND action = ANY(CAST(:own AS text[]))
+           OR subject = ANY(CAST(:decided AS text[])) AND action = ANY(CAST(:decisions AS text[]))
+              AND details ->> 'order' = :id
         ORDER BY action_id
         """,
         {
             "subject": f"{shop_id}/{subject_id}",
             "decided": [f"{shop_id}/{id_}" for id_ in decided_ids],
             "id": subject_id,
+            "own": find_action_names(subject),
+            "decisions": find_action_names(SubjectKind.REFUND),
         },
     )
-    return [row for row in rows if not row["action"].startswith(others)]
 
 
 def _describe_wait(connection: Connection, ids: Collection[UUID]) -> str | None:

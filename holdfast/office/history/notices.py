@@ -6,6 +6,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.actions.kinds import SubjectKind
 from accounting.cards.case_store import notices_of_sql
 from holdfast.office.history.history import collect_history, find_events, read_rows, values_of
 from holdfast.office.history.timeline import History, Row
@@ -74,6 +75,7 @@ def trace_early_notices(connection: Connection, shop_id: ShopId, payment: CardPa
     return collect_history(
         connection,
         shop_id,
+        SubjectKind.ORDER,
         "",
         status=None,
         states={"card_notices": notices},

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
+from accounting.actions.kinds import SubjectKind
 from accounting.journal.card_refunds import is_refunded_by_provider_sql
 from accounting.journal.causes import UNDOING
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
@@ -231,6 +232,7 @@ def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, o
     return collect_history(
         connection,
         shop_id,
+        SubjectKind.ORDER,
         order_id,
         status=status,
         states=states,

@@ -6,7 +6,7 @@ from typing import Final
 from sqlalchemy import Connection
 from starlette.responses import Response
 
-from holdfast.console.formats import label, words
+from holdfast.console.formats import action_label, words
 from holdfast.console.forms.figure_store import find_refundable_shares
 from holdfast.console.web import PageError, Visit, page
 from holdfast.office.history.bank_trail import locate_instruction, trace_entry, trace_transfer
@@ -112,7 +112,7 @@ def _timeline(history: History) -> list[TimelineEntry]:
     actions = [
         TimelineEntry(
             action["acted_at"],
-            f"{label(action['action'], 'action')} by {action['operator']}",
+            f"{action_label(action['action'])} by {action['operator']}",
             action["reason"],
         )
         for action in history.actions

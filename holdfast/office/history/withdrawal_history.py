@@ -7,10 +7,12 @@ from uuid import UUID
 
 from sqlalchemy import Connection
 
+from accounting.actions.kinds import ActionKind, SubjectKind
 from accounting.actions.store import is_agreed_sql
 from holdfast.office.history.bank_trail import find_files
 from holdfast.office.history.history import collect_history, find_events, read_rows, values_of
 from holdfast.office.history.timeline import History, Row
+from holdfast.office.payouts.actions import SHOP_PAYOUT_PROPOSED, WITHDRAWAL_REVIEWED
 from ledger.accounts import NO_SELLER
 from ledger.event_ids import debt_incurred_id, possible_event_ids
 from ledger.ids import ShopId, derive_id, difference_id
@@ -102,6 +104,7 @@ def trace_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
     return collect_history(
         connection,
         shop_id,
+        SubjectKind.WITHDRAWAL,
         withdrawal_id,
         status=statuses.get((shop_id, withdrawal_id)),
         states={
@@ -109,7 +112,7 @@ def trace_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
             "password_attempts": read(_ATTEMPTS),
             **({"payout_schedules": schedules} if schedules else {}),
             "withdrawal_reviews": read(_REVIEWS),
-            "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{withdrawal_id}", "withdrawal_reviewed"),
+            "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{withdrawal_id}", WITHDRAWAL_REVIEWED),
             "transfers": transfers,
             "bank_files": find_files(connection, values_of(transfers, "end_to_end_id"), []),
         },
@@ -137,11 +140,12 @@ def trace_shop_payout(connection: Connection, shop_id: ShopId, reference: str, *
     return collect_history(
         connection,
         shop_id,
+        SubjectKind.SHOP_PAYOUT,
         reference,
         status=None,
         states={
             "shop_payouts": payouts,
-            "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{reference}", "shop_payout_proposed"),
+            "lapsed_proposals": _find_lapsed(connection, f"{shop_id}/{reference}", SHOP_PAYOUT_PROPOSED),
             "transfers": transfers,
             "bank_files": files,
         },
@@ -169,5 +173,5 @@ def _event_ids(
     ]
 
 
-def _find_lapsed(connection: Connection, subject: str, maker_action: str) -> list[Row]:
-    return read_rows(connection, _LAPSED, {"subject": subject, "action": maker_action})
+def _find_lapsed(connection: Connection, subject: str, maker_action: ActionKind) -> list[Row]:
+    return read_rows(connection, _LAPSED, {"subject": subject, "action": maker_action.name})

@@ -10,6 +10,7 @@ from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from holdfast.office.keys.actions import OWN_KEY_ROTATED, REENCRYPTED
 from infra.crypto.own_keys import KeyUse
 from infra.keys.own import rotate_own_key
 from infra.keys.reencryption import OWN_KEYS, reencrypt
@@ -64,7 +65,7 @@ class RotateKeys(Command):
         for use in sorted(set(self.use or KeyUse)):
             rotated = rotate_own_key(context.connection, context.session.vault, use, overlap_seconds=seconds)
             old = {"old": rotated.old_kids, "old_good_until": rotated.old_good_until}
-            context.record("own_key_rotated", f"{use.value} {rotated.new_kid}", old)
+            context.record(OWN_KEY_ROTATED, f"{use.value} {rotated.new_kid}", old)
             data[use.value] = {"kid": rotated.new_kid, **old}
             lines.append(
                 f"{use.value}: new key {rotated.new_kid}; old keys valid until"
@@ -95,7 +96,7 @@ class Reencrypt(PagedCommand):
         counts = {column.what: column.count for column in moved}
         if any(counts.values()):
             with session.transaction() as context:
-                context.record("reencrypted", "what rests encrypted", counts)
+                context.record(REENCRYPTED, "what rests encrypted", counts)
         lines = [f"{what}: {count} re-encrypted under the current key" for what, count in counts.items()]
         if OWN_KEYS.what not in counts:
             lines.append(f"{OWN_KEYS.what}: run `holdfast migrate` as the database owner to re-encrypt them")

@@ -8,6 +8,7 @@ from accounting.actions.fields import Argument
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
+from holdfast.office.orders.actions import ORDER_CANCELLED
 from holdfast.office.orders.shop_decisions import (
     DecisionForShop,
     describe_rejection,
@@ -40,7 +41,7 @@ class CancelOrder(DecisionForShop):
         self._send(work, order_closed_id(shop, order), OrderCancelled(order_id=order))
         if any(event.type == CancellationRejected.TYPE for event in work.events):
             raise CommandFailed(f"cannot cancel order {order}: {describe_rejection(work)}")
-        context.record("order_cancelled", f"{shop}/{order}")
+        context.record(ORDER_CANCELLED, f"{shop}/{order}")
         return Result(
             {"shop": shop, "order": order, "state": "cancelled"}, f"order {order} of shop {shop} is cancelled"
         )

@@ -15,6 +15,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.orders.actions import DELIVERY_RECORDED
 from holdfast.office.orders.delivery_store import UndeliveredShare, find_undelivered_shares
 from ledger.ids import OrderId, key_id
 from ledger.states import HoldState
@@ -95,7 +96,7 @@ class RecordDeliveries(Command):
                 for share in shares
             ]
         context.record_each(
-            "delivery_recorded",
+            DELIVERY_RECORDED,
             [
                 (f"{self.shop}/{order_id}", {"sellers": [share.seller_id for share in shares]})
                 for order_id, shares in shares_of.items()

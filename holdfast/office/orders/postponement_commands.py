@@ -11,6 +11,7 @@ from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.orders.actions import POSTPONEMENT_ENDED
 from ledger.ids import postponement_ended_id
 from schemas.fields import format_rfc3339
 from schemas.outgoing import PostponementEnded
@@ -80,7 +81,7 @@ class EndPostponement(Command):
             ended = PostponementEnded(order_id=order, holds=tuple(holds[hold_id] for hold_id in hold_ids))
             work.emit(event_ids[order], self.shop, ended)
         details = {"order": self.order, "since": self.since, "orders": len(orders)}
-        context.record("postponement_ended", self.shop, details)
+        context.record(POSTPONEMENT_ENDED, self.shop, details)
         remaining_orders = found[0].among - len(found)
         return Result(
             {"shop": self.shop, "orders": sorted(orders)},

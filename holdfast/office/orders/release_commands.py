@@ -10,6 +10,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
 from accounting.actions.stop_store import ALL_SHOPS, PauseKind
 from accounting.actions.stops import EndsStop, Stop
+from holdfast.office.orders.actions import RELEASES_RESUMED
 from workers.escrow.holds.resume import wake_paused
 from workers.escrow.interruptions import store
 
@@ -68,7 +69,7 @@ class ResumeReleases(EndsStop):
     @property
     def stop(self) -> Stop:
         pauses = {(PauseKind.RELEASES, self.shop or ALL_SHOPS), (PauseKind.RELEASES, ALL_SHOPS)}
-        return Stop(self.shop or EVERY_SHOP, {"releases_resumed": "resumed releases"}, pauses)
+        return Stop(self.shop or EVERY_SHOP, {RELEASES_RESUMED: "resumed releases"}, pauses)
 
     def execute(self, context: Context) -> Result:
         work = context.work
@@ -82,7 +83,7 @@ class ResumeReleases(EndsStop):
                 f"releases of {whose} were not paused; nothing is changed",
             )
         due_holds = wake_paused(work, self.shop, at=waits_until)
-        context.record("releases_resumed", whose, {"due_holds": due_holds})
+        context.record(RELEASES_RESUMED, whose, {"due_holds": due_holds})
         return Result(
             {"shop": self.shop, "was_paused": True, "waits_until": waits_until, "due_holds": due_holds},
             f"the pause of {whose} is over: releases wait until {moment(waits_until)} UTC",

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, Final
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -20,6 +20,12 @@ from accounting.errors import CommandFailed
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.payouts.actions import (
+    WITHDRAWAL_APPROVED,
+    WITHDRAWAL_ENDED,
+    WITHDRAWAL_REJECTED,
+    WITHDRAWAL_REVIEWED,
+)
 from holdfast.office.payouts.facts import read_withdrawal_facts
 from holdfast.office.payouts.proposed_reviews import Findings, read_proposed_warnings
 from holdfast.office.payouts.refusals import RejectionEffects, refuse_account
@@ -75,9 +81,11 @@ from workers.recovery.restore_reconciliation import may_have_been_paid
 from workers.refusals import Refused
 from workers.runtime.errors import CannotImport
 
+_DECISIONS: Final = {ReviewVerdict.APPROVE: WITHDRAWAL_APPROVED, ReviewVerdict.REJECT: WITHDRAWAL_REJECTED}
+
 
 def _review_policy(name: str, *switches: str) -> Policy:
-    call = SecondCall("withdrawal", ("shop", "withdrawal"), "withdrawal_reviewed", name, switches=switches)
+    call = SecondCall("withdrawal", ("shop", "withdrawal"), WITHDRAWAL_REVIEWED, name, switches=switches)
     return Policy(name, Approval.TWO_CALLS, second_call=call)
 
 
@@ -132,7 +140,7 @@ class _ReviewWithdrawal(Command):
                 text = f"{by} has already decided; it needs a second operator to {action}"
             case ReviewStep.PROPOSED:
                 store.write_proposal(work.connection, withdrawal.payout_id, Proposal(verdict, by), **review)
-                context.record("withdrawal_reviewed", subject, details)
+                context.record(WITHDRAWAL_REVIEWED, subject, details)
                 text = f"{by} proposed to {action}; it needs a second operator"
             case ReviewStep.DECIDED:
                 store.mark_decided_by(work.connection, withdrawal.payout_id, by=by, **review)
@@ -140,7 +148,7 @@ class _ReviewWithdrawal(Command):
                 text = f"{state}; {self._apply(work, pending)}"
                 if verdict is ReviewVerdict.REJECT:
                     refusal = RejectionEffects() if self._is_amount_only else refuse_account(work, withdrawal)
-                context.record(f"withdrawal_{state}", subject, details)
+                context.record(_DECISIONS[verdict], subject, details)
         amount = money(withdrawal.amount_minor, withdrawal.currency)
         outcome = {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state}
         data = {**outcome, **(findings or {})}
@@ -153,7 +161,7 @@ class _ReviewWithdrawal(Command):
 
     def _has_same_scope(self, connection: Connection, subject: str) -> bool:
         """Return whether the first operator's run agrees with this one about `--amount-only`."""
-        first = find_actions(connection, action="withdrawal_reviewed", subject=subject, limit=1)
+        first = find_actions(connection, action=WITHDRAWAL_REVIEWED.name, subject=subject, limit=1)
         return any(run.details.get("amount_only") for run in first) == self._is_amount_only
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
@@ -340,7 +348,7 @@ class ResolveWithdrawal(ResolveInstruction):
     example = "acme w-1 --not-paid --evidence 'the bank, by letter' --why 'ticket 4711'"
     button = "record the withdrawal's outcome"
     form = Form("Record a payout's outcome", RESOLUTION_TEXT)
-    action = "withdrawal_ended"
+    action = WITHDRAWAL_ENDED
 
     shop: fields.ShopArgument
     withdrawal: fields.WithdrawalArgument

@@ -11,6 +11,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.payouts.actions import SHOP_DESTINATION_ADDED
 from infra.crypto.destinations import destination_context, mask_destination
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
@@ -97,7 +98,7 @@ class AddShopDestination(Command):
         masked = mask_destination(account.model_dump())
         if register_account(context, self.shop, NO_SELLER, self.destination, account):
             context.record(
-                "shop_destination_added", self.shop, {"destination_id": self.destination, "account": masked}
+                SHOP_DESTINATION_ADDED, self.shop, {"destination_id": self.destination, "account": masked}
             )
         return Result(
             {"shop": self.shop, "destination": self.destination, "account": masked},

@@ -17,6 +17,7 @@ from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import Amount, common_currency, money
 from accounting.errors import BadUsage
 from accounting.journal.postings import SellerCurrency
+from holdfast.office.payouts.actions import WITHDRAWAL_LIMITS_CHANGED
 from holdfast.office.payouts.terms_changes import TermsChange, lock_change, show_terms
 from ledger.money import BASIS_POINTS
 from workers.payout.schedules.store import find_scheduling_shops
@@ -82,7 +83,7 @@ class _ChangeLimits(EndsStop):
 
     @property
     def stop(self) -> Stop:
-        actions = {"withdrawal_limits_changed": "changed these limits"}
+        actions = {WITHDRAWAL_LIMITS_CHANGED: "changed these limits"}
         return Stop(_describe_scope(self.key), actions, currency=self._currency)
 
     @property
@@ -125,7 +126,7 @@ class _ChangeLimits(EndsStop):
                 "before": change.old and _as_details(change.old),
                 "after": change.new and _as_details(change.new),
             }
-            context.record("withdrawal_limits_changed", _describe_scope(self.key), details)
+            context.record(WITHDRAWAL_LIMITS_CHANGED, _describe_scope(self.key), details)
         return self._show(context)
 
     def _find_change(self, context: Context) -> _LimitChange | None:

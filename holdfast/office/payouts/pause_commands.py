@@ -15,6 +15,7 @@ from accounting.actions.stop_store import ALL_SHOPS, PauseKind
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.payouts.actions import PAYOUTS_RESUMED
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import ShopId
 from workers.messages import CheckRefund, CheckTransfer, SubmitRefund, SubmitTransfer
@@ -96,7 +97,7 @@ class ResumePayouts(EndsStop):
             (PauseKind.SHORTFALL, ALL_SHOPS),
         }
         subject = _SHORTFALL if self.shortfall else self.shop or EVERY_SHOP
-        return Stop(subject, {"payouts_resumed": "resumed payouts"}, pauses)
+        return Stop(subject, {PAYOUTS_RESUMED: "resumed payouts"}, pauses)
 
     def check(self) -> None:
         if self.shortfall and self.shop is not None:
@@ -123,7 +124,7 @@ class ResumePayouts(EndsStop):
         counts = submit_waiting(work, self.shop)
         leaving = describe_leaving(find_open_transfers(work.connection, self.shop))
         context.record(
-            "payouts_resumed",
+            PAYOUTS_RESUMED,
             self.stop.subject,
             counts | ({"leaving": "; ".join(leaving)} if leaving else {}),
         )

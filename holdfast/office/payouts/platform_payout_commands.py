@@ -20,12 +20,20 @@ from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
+from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.payouts.actions import (
+    SHOP_PAYOUT_APPROVED,
+    SHOP_PAYOUT_CANCELLED,
+    SHOP_PAYOUT_ENDED,
+    SHOP_PAYOUT_PROPOSED,
+    SHOP_PAYOUT_REJECTED,
+)
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
@@ -51,7 +59,7 @@ from workers.payout.transfers.store import (
 )
 
 _CHECKER: Final = SecondCall(
-    "shop payout", ("shop", "reference"), "shop_payout_proposed", "shop payout approve"
+    "shop payout", ("shop", "reference"), SHOP_PAYOUT_PROPOSED, "shop payout approve"
 )
 _Reference = Annotated[
     fields.ExternalId, Argument("REFERENCE", "Your id for the payout, which is also its idempotency key.")
@@ -74,7 +82,9 @@ class _ShopPayoutCommand(Command):
         context.require_shop(self.shop)
         return _lock_known(context.work.connection, self.shop, self.reference)
 
-    def _record(self, context: Context, action: str, payout: ShopPayout, maker: str | None = None) -> None:
+    def _record(
+        self, context: Context, action: ActionKind, payout: ShopPayout, maker: str | None = None
+    ) -> None:
         details = {
             "payout_id": payout.payout_id,
             "source": payout.source,
@@ -155,7 +165,7 @@ class ProposeShopPayout(_ShopPayoutCommand):
             renew_shop_payout(context.connection, payout, by=context.operator, why=self.why, now=context.now)
             is_new = True
         if is_new:
-            self._record(context, "shop_payout_proposed", payout)
+            self._record(context, SHOP_PAYOUT_PROPOSED, payout)
         lead = f"{context.operator} proposes" if is_new else "already proposed:"
         status = "it needs a second operator" if is_open else f"it was {stored.state} by {stored.decided_by}"
         return Result(
@@ -189,7 +199,7 @@ class ApproveShopPayout(_ShopPayoutCommand):
             if is_same_person(maker, checker):
                 raise CommandFailed(f"{checker} proposed payout {self.reference}; it needs a second operator")
             execute_shop_payout(context.work, payout, by=checker, why=self.why)
-            self._record(context, "shop_payout_approved", payout, maker)
+            self._record(context, SHOP_PAYOUT_APPROVED, payout, maker)
         return Result(
             {"shop": self.shop, "reference": self.reference, "state": ShopPayoutState.APPROVED},
             f"{self._name}: {money(payout.amount_minor, payout.currency)} approved by {checker}; `holdfast"
@@ -213,7 +223,7 @@ class RejectShopPayout(_ShopPayoutCommand):
             decide_shop_payout(
                 context.connection, stored.payout, state, by=context.operator, why=self.why, now=context.now
             )
-            self._record(context, "shop_payout_rejected", stored.payout)
+            self._record(context, SHOP_PAYOUT_REJECTED, stored.payout)
         return Result(
             {"shop": self.shop, "reference": self.reference, "state": state}, f"{self._name} is rejected"
         )
@@ -227,7 +237,7 @@ class RejectShopPayout(_ShopPayoutCommand):
         text = f"{self._name} is rejected already; nothing is changed"
         if transfer.reason is not GateReason.CANCELLED:
             text = f"{self._name} is rejected; {cancel_payout(context.work, transfer.key)}"
-            self._record(context, "shop_payout_cancelled", stored.payout)
+            self._record(context, SHOP_PAYOUT_CANCELLED, stored.payout)
         return Result(
             {"shop": self.shop, "reference": self.reference, "state": ShopPayoutState.REJECTED}, text
         )
@@ -240,7 +250,7 @@ class ResolveShopPayout(ResolveInstruction):
     example = "acme fees-11 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
     button = "record the payout's outcome"
     form = Form("Record a shop payout's outcome", RESOLUTION_TEXT)
-    action = "shop_payout_ended"
+    action = SHOP_PAYOUT_ENDED
 
     shop: fields.ShopArgument
     reference: _Reference

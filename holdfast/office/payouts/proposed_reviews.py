@@ -6,6 +6,7 @@ from typing import NamedTuple
 from sqlalchemy import Connection
 
 from accounting.actions.store import find_actions
+from holdfast.office.payouts.actions import WITHDRAWAL_REVIEWED
 from ledger.ids import ShopId
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, Cause, ReviewWarning
 from workers.payout.withdrawals.store import find_withdrawal
@@ -25,7 +26,7 @@ class Findings(NamedTuple):
 def read_proposed_warnings(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Findings:
     """Return the findings of a withdrawal's latest proposal, which must be one to approve it."""
     subject = f"{shop_id}/{withdrawal_id}"
-    runs = find_actions(connection, action="withdrawal_reviewed", subject=subject, limit=1)
+    runs = find_actions(connection, action=WITHDRAWAL_REVIEWED.name, subject=subject, limit=1)
     details = runs[0].details if runs else {}
     if "warnings" not in details:
         # Release 0.9 recorded none. Its author has at least seen the stored causes.

@@ -10,6 +10,7 @@ from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
+from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -33,7 +34,7 @@ class ResolveInstruction(Command):
     If it was paid, it is settled. If not, it has failed, and its money returns to where it came from.
     """
 
-    action: ClassVar[str]
+    action: ClassVar[ActionKind]
 
     evidence: Annotated[
         fields.Text, Option(help="The bank's evidence, such as a letter or a statement entry.")

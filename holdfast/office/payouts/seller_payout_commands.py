@@ -12,6 +12,7 @@ from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
+from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy, Resource, SecondCall
 from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
@@ -19,6 +20,12 @@ from accounting.errors import CommandFailed, NotYet
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.payouts.actions import (
+    SELLER_DESTINATION_ADDED,
+    SELLER_PAYOUT_APPROVED,
+    SELLER_PAYOUT_PROPOSED,
+    SELLER_PAYOUT_REJECTED,
+)
 from holdfast.office.payouts.destination_commands import (
     AccountFileOption,
     NewDestinationArgument,
@@ -73,7 +80,7 @@ class Payee:
 _CHECKER: Final = SecondCall(
     "seller payout",
     ("shop", "seller", "destination"),
-    "seller_payout_proposed",
+    SELLER_PAYOUT_PROPOSED,
     "seller payout approve",
     alternatives=("destination",),
 )
@@ -125,7 +132,11 @@ class _SellerPayoutCommand(Command):
             return UUID(str(holders[0].verdict_id))
 
     def _record(
-        self, context: Context, action: str, payouts: dict[UUID, Proposed], mismatch: UUID | None = None
+        self,
+        context: Context,
+        action: ActionKind,
+        payouts: dict[UUID, Proposed],
+        mismatch: UUID | None = None,
     ) -> None:
         amounts = {
             str(payout_id): money(payout.amount_minor, payout.currency)
@@ -200,7 +211,7 @@ class AddSellerDestination(Command):
                 "holder": holder,
                 "balance": balance,
             }
-            context.record("seller_destination_added", f"{self.shop}/{self.seller}", details)
+            context.record(SELLER_DESTINATION_ADDED, f"{self.shop}/{self.seller}", details)
         propose = command_line("seller payout propose", self.shop, self.seller, destination=self.destination)
         return Result(
             {"shop": self.shop, "seller": self.seller, "destination": self.destination, "account": masked},
@@ -256,7 +267,7 @@ class ProposeSellerPayout(_SellerPayoutCommand):
         )
         mismatch = self._find_mismatch(context)
         if proposed.keys() - before.keys():
-            self._record(context, "seller_payout_proposed", proposed, mismatch)
+            self._record(context, SELLER_PAYOUT_PROPOSED, proposed, mismatch)
         lines = [
             f"{self._describe(payout)}: proposed; a second operator can approve it from"
             f" {moment(payout.not_before)} UTC"
@@ -286,7 +297,7 @@ class ApproveSellerPayout(_SellerPayoutCommand):
             first_approver=context.first_approver,
             mismatched_verdict=mismatch,
         )
-        self._record(context, "seller_payout_approved", paid, mismatch)
+        self._record(context, SELLER_PAYOUT_APPROVED, paid, mismatch)
         lines = [
             f"{self._describe(payout)} is submitted to the bank as withdrawal {id_.hex}"
             for id_, payout in paid.items()
@@ -303,7 +314,7 @@ class RejectSellerPayout(_SellerPayoutCommand):
 
     def execute(self, context: Context) -> Result:
         rejected = reject_seller_payout(context.work, self.payee, by=context.operator, why=self.why)
-        self._record(context, "seller_payout_rejected", rejected)
+        self._record(context, SELLER_PAYOUT_REJECTED, rejected)
         return Result(
             {"shop": self.shop, "seller": self.seller, "destination": self.destination, "state": "rejected"},
             f"the payout to seller {self.seller} of {self.shop} is rejected",

@@ -11,6 +11,7 @@ from accounting.actions.context import Context
 from accounting.actions.result import Table
 from accounting.amounts import money
 from accounting.errors import BadUsage
+from holdfast.office.payouts.actions import WITHDRAWAL_LIMITS_CHANGED
 from ledger.ids import SellerId, ShopId
 from ledger.money import format_minor
 from workers.payout.withdrawals import terms_store as store
@@ -52,7 +53,7 @@ class TermsChange:
         before = _as_details(self.old, self.default)
         after = _as_details(self.new, self.default)
         details = {"currency": self.currency, "before": before, "after": after}
-        context.record("withdrawal_limits_changed", subject, details)
+        context.record(WITHDRAWAL_LIMITS_CHANGED, subject, details)
 
     def find_warning(self, connection: Connection) -> str | None:
         """Name the sellers whom the shop's new holdback does not reach in full."""

@@ -12,6 +12,7 @@ from accounting.cards.orders import CardOrder
 from accounting.errors import CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from holdfast.office.refunds import decision_store as operator_store
+from holdfast.office.refunds.actions import REFUND_CANCELLED, REFUND_DISMISSED
 from holdfast.office.refunds.commands import RefundCommand
 from ledger.commission import fee_of_portion
 from ledger.ids import refund_clawback_id
@@ -86,7 +87,7 @@ class CancelRefund(RefundCommand):
         emit_refund_failed(work, order, parts[0], cause_id, RefundState.CANCELLED.value)
         details = {"order": order.order_id, "amount": refund.amount_minor, "currency": refund.currency}
         refund_details = {"refund_key": refund.refund_key, self.origin: self.refund_id, "parts": returned}
-        context.record("refund_cancelled", f"{self.shop}/{order.order_id}", details | refund_details)
+        context.record(REFUND_CANCELLED, f"{self.shop}/{order.order_id}", details | refund_details)
         return Result(
             details | {"state": RefundState.CANCELLED},
             f"{money(refund.amount_minor, refund.currency)} is returned to the sellers of {order.order_id}",
@@ -195,5 +196,5 @@ class DismissCardRefund(RefundCommand):
             )
         details = {"refund_key": key, self.origin: self.refund_id}
         if not reminder.is_dismissed:
-            context.record("refund_dismissed", f"{self.shop}/{reminder.order_id}", details)
+            context.record(REFUND_DISMISSED, f"{self.shop}/{reminder.order_id}", details)
         return Result(details, f"the refund of order {reminder.order_id} is off the to-do list")

@@ -20,6 +20,7 @@ from accounting.actions.command import WARNING, Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
+from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -27,6 +28,7 @@ from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from accounting.reconciliation.manual_refund_store import find_refund_fits, find_unmatched_attempts
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
+from holdfast.office.refunds.actions import REFUND_ENDED, REFUND_RETRIED, REFUND_SETTLED_BY_HAND
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
 from ledger.event_ids import RefundOutcome, refund_outcome_id
 from ledger.ids import OrderId, ShopId, refund_attempt_id, refund_part_id
@@ -85,7 +87,7 @@ class _FailedRefundCommand(RefundCommand):
         parts = store.find_refund_sellers(context.connection, refund.refund_key)
         return context.above_limit(BoundKind.REFUNDS, self.shop, parts, refund.currency)
 
-    def _record(self, context: Context, action: str, resolved: ResolvedRefund) -> None:
+    def _record(self, context: Context, action: ActionKind, resolved: ResolvedRefund) -> None:
         details = {
             "shop": self.shop,
             "order": resolved.order_id,
@@ -154,7 +156,7 @@ class RetryRefund(_FailedRefundCommand):
             if resolved.state is RefundState.READY
             else "waits until its order's funded amount is known, and is then resubmitted"
         )
-        self._record(context, "refund_retried", resolved)
+        self._record(context, REFUND_RETRIED, resolved)
         return self._report(resolved, f"{text} as {resolved.end_to_end_id}")
 
 
@@ -194,7 +196,7 @@ class SettleRefund(_FailedRefundCommand):
         resolved = settle_refund_by_hand(
             context.work, shop_id=self.shop, origin=self.origin, refund_id=self.refund_id
         )
-        self._record(context, "refund_settled_by_hand", resolved)
+        self._record(context, REFUND_SETTLED_BY_HAND, resolved)
         return resolved
 
 
@@ -205,7 +207,7 @@ class ResolveRefund(ResolveInstruction):
     example = "acme r-1 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
     button = "record the refund's outcome"
     form = Form("Record a refund's outcome", RESOLUTION_TEXT, labels={"dispute": "From a dispute"})
-    action = "refund_ended"
+    action = REFUND_ENDED
 
     shop: fields.ShopArgument
     refund: Annotated[fields.ExternalId, Argument("REFUND", "The refund's id, or the dispute's.")]

@@ -26,6 +26,7 @@ from holdfast.office.orders.shop_decisions import (
     valid_event,
 )
 from holdfast.office.refunds import decision_store as operator_store
+from holdfast.office.refunds.actions import DISPUTE_RESOLVED, REFUND_REQUESTED
 from infra.messaging.ingress import InboundEvent
 from ledger.cards.cases import Case
 from ledger.cards.notices import decide_cases
@@ -37,7 +38,6 @@ from workers.escrow.disputes import store
 from workers.escrow.disputes.case_store import find_notices
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.disputes.operator_decisions import (
-    ACTIONS,
     OPERATORS_PREFIX,
     next_refund_id,
     refuse_card_refund,
@@ -191,7 +191,8 @@ class _RefundingDecision(DecisionForShop):
             # The to-do list asks for this refund until the provider's refunds have reached that total.
             before_minor = earlier.accepted_minor if is_repeat else earlier.listed_minor
             details["provider_total"] = sum(before_minor.values()) + sum(decision.amounts_minor.values())
-        context.record(ACTIONS[decision.origin], f"{self.shop}/{decision.subject_id}", details)
+        action = DISPUTE_RESOLVED if decision.origin == "dispute" else REFUND_REQUESTED
+        context.record(action, f"{self.shop}/{decision.subject_id}", details)
         return True
 
     def _lock(self, connection: Connection, decision: OperatorDecision) -> store.DisputedOrder | None:

@@ -23,6 +23,15 @@ from holdfast.office.orders.shop_decisions import lock_shares
 from holdfast.office.payouts import commands as payouts
 from holdfast.office.payouts.pause_commands import describe_remaining_stops, submit_waiting
 from holdfast.office.refunds import decision_commands as refunds
+from holdfast.office.repair.actions import (
+    DATA_LOSS_DECLARED,
+    DATA_LOSS_RESOLVED,
+    PAYOUT_IMPORTED,
+    REFUND_IMPORTED,
+    REPLAY_ABANDONED,
+    REPLAY_REQUESTED,
+    SUBTOTALS_REBUILT,
+)
 from holdfast.office.repair.overrides import check_overrides, read_override
 from holdfast.office.repair.paid_accounts import find_paid_destinations
 from infra.postgres.deployment import Gate
@@ -64,7 +73,7 @@ class RequestReplay(Command):
             cancelled = give_up_replay(connection)
             if cancelled is None:
                 raise CommandFailed("no replay is running")
-            context.record("replay_given_up", str(cancelled))
+            context.record(REPLAY_ABANDONED, str(cancelled))
             pause_for_incomplete_replay(connection, cancelled)
             return Result(
                 {"cancelled": cancelled}, ["the replay is cancelled", *remind_of_releases(connection)]
@@ -76,7 +85,7 @@ class RequestReplay(Command):
             raise BadUsage("no data loss was detected: give the restore point with --since")
         if not ask_for_replay(connection, since=since, asked_by=context.operator, why=self.why):
             return Result({"again": True}, "a replay is already running; its progress:")
-        context.record("replay_asked_for", "inbound", {"since": since})
+        context.record(REPLAY_REQUESTED, "inbound", {"since": since})
         return Result({"again": False}, ())
 
 
@@ -98,7 +107,7 @@ class DeclareDataLoss(Command):
         if self.since > server.now:
             raise BadUsage("--since is in the future: give the time of the snapshot, with its time zone")
         loss = declare_loss(context.connection, server, since=self.since)
-        context.record("data_loss_declared", "all shops", {"since": loss.since})
+        context.record(DATA_LOSS_DECLARED, "all shops", {"since": loss.since})
         stopped = (
             f"payouts are stopped, because the database has lost {loss}; start the processes, and run"
             " `holdfast recover report`"
@@ -178,7 +187,7 @@ class ResumeAfterDataLoss(Command):
             context.work.connection, by=context.operator, second=context.approver, why=self.why
         )
         counts = submit_waiting(context.work, None)
-        context.record("forgetting_ended", "all shops", {"losses": ended, **counts, **overridden})
+        context.record(DATA_LOSS_RESOLVED, "all shops", {"losses": ended, **counts, **overridden})
         submitted = sum(counts.values())
         return Result(
             {"losses": ended, "submitted": submitted, **overridden},
@@ -233,7 +242,7 @@ class RebuildRollup(Command):
             unchanged = "the ledger's transaction ids all belong to this server; nothing is changed"
             return Result({"postings": 0, "again": True}, unchanged)
         changed, rolled_up = adapt_to_this_server(context.connection)
-        context.record("ledger_resealed", "postings", {"postings": changed, "sealed": rolled_up})
+        context.record(SUBTOTALS_REBUILT, "postings", {"postings": changed, "sealed": rolled_up})
         return Result(
             {"postings": changed, "again": False},
             f"{changed} postings from another server were adapted and the rollups rebuilt; run"
@@ -395,9 +404,7 @@ class ImportPayout(_ImportTransfer):
         imported = payouts.adopt_payout(context.work, lost)
         if not imported.again:
             details = {"payout_id": self.payout_id, "seller": self.seller, "owed": imported.advanced_minor}
-            context.record(
-                "payout_adopted", f"{self.shop}/{lost.withdrawal_id}", details | self._bank_details
-            )
+            context.record(PAYOUT_IMPORTED, f"{self.shop}/{lost.withdrawal_id}", details | self._bank_details)
         what = f"payout of {lost.withdrawal_id} by seller {self.seller} to {lost.destination_id}"
         return self._result(what, again=imported.again, owed_minor=imported.advanced_minor)
 
@@ -503,5 +510,5 @@ class ImportRefund(_ImportTransfer):
                 "order": self.order,
                 **refunds.describe_parts(parts, fees),
             }
-            context.record("refund_adopted", f"{self.shop}/{self.order}", details | self._bank_details)
+            context.record(REFUND_IMPORTED, f"{self.shop}/{self.order}", details | self._bank_details)
         return self._result(f"refund {self.refund} of order {self.order}", again=not is_new)

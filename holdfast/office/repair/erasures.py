@@ -8,6 +8,7 @@ from sqlalchemy import Connection
 
 from accounting.retention.erasure_list import find_lost
 from accounting.retention.personal_store import find_erasures
+from holdfast.office.sellers.actions import SELLER_ERASED
 from workers.recovery.data_loss_store import find_lost_actions
 
 
@@ -24,7 +25,7 @@ def find_lost_erasures(connection: Connection, by_retention: Mapping[str, dateti
     """Compare the database's erasures with retention's list, and the newer ones in the broker's marks."""
     listed = dict(by_retention)
     for action in find_lost_actions(connection):
-        if action.action == "seller_erased":
+        if action.action == SELLER_ERASED.name:
             listed[action.subject] = max(action.at, listed.get(action.subject, action.at))
     lost = []
     for subject, erased_at in find_lost(listed, find_erasures(connection)).items():

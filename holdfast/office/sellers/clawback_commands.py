@@ -22,6 +22,7 @@ from accounting.journal.balances import read_seller_balances
 from accounting.journal.debts import lock_debts
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.postings import SellerCurrency
+from holdfast.office.sellers.actions import CLAWBACK_ADDED, CLAWBACK_REVERSED
 from ledger.ids import key_id
 from workers.escrow.clawbacks import store
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
@@ -117,7 +118,7 @@ class AddClawback(Command):
             share = {} if hold is None else {"share": store.find_unrecovered_share(connection, hold.hold_id)}
             booked = self._book(context, claim_id, name, hold)
             owed_minor = int(booked.owed_minor)
-            context.record("claim_added", f"{self.shop}/{self.seller}", details | amount | share)
+            context.record(CLAWBACK_ADDED, f"{self.shop}/{self.seller}", details | amount | share)
         else:
             self._refuse_other_content(booked, name)
         what = f"{money(self.amount.minor, currency)} from seller {self.seller} of {self.shop}"
@@ -262,7 +263,9 @@ class UndoClawback(Command):
             order_id=found.order_id,
         )
         return_clawbacks(context.work, [active])
-        context.record("claim_undone", f"{self.shop}/{key.seller_id}", {"claim_id": found.claim_id, **amount})
+        context.record(
+            CLAWBACK_REVERSED, f"{self.shop}/{key.seller_id}", {"claim_id": found.claim_id, **amount}
+        )
         return Result(
             data | {"again": False},
             f"clawback {self.claim} is undone: {money(amount_minor, key.currency)} is returned to seller"

@@ -15,6 +15,7 @@ from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.sellers.actions import DESTINATION_REMOVED, SELLER_FROZEN, SELLER_UNFROZEN
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import SellerId, ShopId, derive_id, new_id
@@ -73,7 +74,7 @@ class FreezeSeller(Command):
         )
         outcome = {"repeated": True} if freeze is None else {"freeze_id": freeze.freeze_id}
         details = {**outcome, "reason": self.reason, "silent": self.silent}
-        context.record("seller_frozen", f"{self.shop}/{self.seller}", details)
+        context.record(SELLER_FROZEN, f"{self.shop}/{self.seller}", details)
         return self._result(context, is_new=freeze is not None)
 
     def _result(self, context: Context, *, is_new: bool) -> Result:
@@ -101,7 +102,7 @@ class UnfreezeSeller(EndsStop):
 
     @property
     def stop(self) -> Stop:
-        actions = {"seller_frozen": "froze the seller", "seller_unfrozen": "unfroze the seller"}
+        actions = {SELLER_FROZEN: "froze the seller", SELLER_UNFROZEN: "unfroze the seller"}
         return Stop(f"{self.shop}/{self.seller}", actions)
 
     def facts(self, connection: Connection) -> Facts:
@@ -131,7 +132,7 @@ class UnfreezeSeller(EndsStop):
             leaving = describe_leaving(find_open_transfers(context.connection, self.shop, self.seller))
             leaving += self._describe_pending(context.connection)
             details = {"freeze_id": ended.freeze_id, **({"leaving": "; ".join(leaving)} if leaving else {})}
-            context.record("seller_unfrozen", f"{self.shop}/{self.seller}", details)
+            context.record(SELLER_UNFROZEN, f"{self.shop}/{self.seller}", details)
         outcome = "is unfrozen; waiting payouts continue" if ended else "was not frozen; nothing is changed"
         return Result(
             {"shop": self.shop, "seller": self.seller, "was_frozen": ended is not None},
@@ -173,7 +174,7 @@ class RemoveDestination(Command):
             )
         removal = remove_destination(work, key)
         details = {"destination_id": self.destination, "stopped": [str(id_) for id_ in removal.stopped]}
-        context.record("destination_removed", f"{self.shop}/{self.seller}", details)
+        context.record(DESTINATION_REMOVED, f"{self.shop}/{self.seller}", details)
         uncertain = [id_.hex for id_ in removal.uncertain]
         return Result(
             {"changed": True, "stopped": [id_.hex for id_ in removal.stopped], "may_be_at_bank": uncertain},

@@ -14,6 +14,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
+from holdfast.office.sellers.actions import SELLER_CREDITED
 from schemas.reasons import Reason
 from workers.escrow.clawbacks.store import find_owed
 from workers.escrow.credits import store
@@ -91,7 +92,7 @@ class CreditSeller(Command):
             if refused.reason is Reason.INSUFFICIENT_FUNDS:
                 cause += f": {self._describe_shortage(context.connection, currency)}"
             raise CommandFailed(f"cannot credit {what}: {cause}")
-        context.record("seller_credited", f"{self.shop}/{self.seller}", details)
+        context.record(SELLER_CREDITED, f"{self.shop}/{self.seller}", details)
         return Result(data, f"credited {what}")
 
     def _describe_shortage(self, connection: Connection, currency: str) -> str:

@@ -7,7 +7,9 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, text
 
+from accounting.actions.kinds import SubjectKind
 from accounting.errors import CommandFailed, unknown
+from holdfast.approvals.catalogue import find_action_names
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.postgres.tables import metadata
@@ -83,7 +85,8 @@ SECTIONS: Final[Mapping[str, Section]] = {
     "operator_actions": Section(
         "operator_actions",
         "action_id",
-        rows="r.subject = CAST(:shop AS text) || '/' || CAST(:seller AS text)",
+        rows="r.subject = CAST(:shop AS text) || '/' || CAST(:seller AS text)"
+        " AND r.action = ANY(CAST(:actions AS text[]))",
         disclosed="false",
     ),
 }
@@ -130,7 +133,7 @@ def read_section(
         SELECT {", ".join(columns)} FROM {section.table} AS r
         WHERE {section.rows} AND {"true" if internal else section.disclosed} ORDER BY {section.order}
     """
-    values = {"shop": shop_id, "seller": seller_id}
+    values = {"shop": shop_id, "seller": seller_id, "actions": find_action_names(SubjectKind.SELLER)}
     options = {"yield_per": _FETCHED_AT_ONCE}
     with connection.execute(text(statement), values, execution_options=options) as rows:
         for row in rows.mappings():

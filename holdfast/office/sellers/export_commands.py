@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import Annotated, Final
+from typing import Annotated
 
 from sqlalchemy import Connection
 
@@ -16,10 +16,9 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, command_line
 from accounting.actions.store import find_actions
 from accounting.errors import BadUsage
+from holdfast.office.sellers.actions import SELLER_EXPORT_APPROVED, SELLER_EXPORTED
 from holdfast.office.sellers.export import ENCRYPTED_SECTIONS, read_section, require_seller
 from workers.payout.identity.destinations.store import list_destinations
-
-_APPROVED: Final = "seller_export_approved"
 
 
 class RequestExport(Command):
@@ -47,7 +46,7 @@ class RequestExport(Command):
 
     def execute(self, context: Context) -> Result:
         require_seller(context.connection, self.shop, self.seller)
-        context.record(_APPROVED, f"{self.shop}/{self.seller}", {"reader": context.operator})
+        context.record(SELLER_EXPORT_APPROVED, f"{self.shop}/{self.seller}", {"reader": context.operator})
         until = context.now + timedelta(seconds=context.settings.proposal_seconds)
         return Result(
             {"shop": self.shop, "seller": self.seller, "reader": context.operator, "until": until},
@@ -75,7 +74,12 @@ class DecryptExport(Disclosure):
         require_seller(connection, self.shop, self.seller)
         since = context.now - timedelta(seconds=context.settings.proposal_seconds)
         approvals = find_actions(
-            connection, operator=context.operator, action=_APPROVED, subject=subject, since=since, limit=1
+            connection,
+            operator=context.operator,
+            action=SELLER_EXPORT_APPROVED.name,
+            subject=subject,
+            since=since,
+            limit=1,
         )
         if request is None or [approval.database_login for approval in approvals] != [request.login]:
             ask = command_line("seller request-export", self.shop, self.seller, why="REASON")
@@ -83,7 +87,7 @@ class DecryptExport(Disclosure):
                 f"HOLDFAST_ENCRYPTION_KEY is not set, and {context.operator} has no approved export of this"
                 f" seller: run `{ask}`"
             )
-        context.record("seller_exported", subject, {"approved_in_proposal": approvals[0].proposal_id})
+        context.record(SELLER_EXPORTED, subject, {"approved_in_proposal": approvals[0].proposal_id})
         vault = context.session.vault
         return {
             name: [*read_section(connection, vault, self.shop, self.seller, name, internal=self.internal)]

@@ -7,6 +7,7 @@ from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.errors import CommandFailed
+from holdfast.office.sellers.actions import NAMES_COMPARED
 from workers.payout.identity.destinations.store import list_destinations
 from workers.payout.identity.verification.names import read_mismatches
 
@@ -40,5 +41,5 @@ class CompareNames(Disclosure):
                     {"destination_id": destination_id, "account": masked, "holder_name": holder_name}
                 )
         details = {"destinations": [account["destination_id"] for account in accounts]}
-        context.record("names_compared", f"{self.shop}/{self.seller}", details)
+        context.record(NAMES_COMPARED, f"{self.shop}/{self.seller}", details)
         return {"verified_name": next(iter(found.values())).verified_name or None, "accounts": accounts}

@@ -8,6 +8,7 @@ from typing import Final
 from sqlalchemy import Connection
 from starlette.responses import Response
 
+from accounting.actions.kinds import SubjectKind
 from accounting.journal.balances import read_seller_balances
 from holdfast.console.downloads import Download
 from holdfast.console.web import PageError, Visit, page
@@ -94,7 +95,9 @@ def show_seller(visit: Visit) -> Response:
             withdrawals=withdrawals,
             requests=find_latest_requests(connection, shop, seller, limit=_REQUESTS_SHOWN),
             clawbacks=find_clawbacks(connection, shop, seller, standing_only=True, limit=_SHOWN),
-            actions=find_actions(connection, subject=f"{shop}/{seller}", after=None).items[:_SHOWN],
+            actions=find_actions(
+                connection, subject=f"{shop}/{seller}", kind=SubjectKind.SELLER, after=None
+            ).items[:_SHOWN],
         )
 
 

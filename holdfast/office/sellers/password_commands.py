@@ -17,6 +17,13 @@ from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.balances import read_seller_balances
 from holdfast.office.payouts.facts import read_seller_facts, utc
+from holdfast.office.sellers.actions import (
+    PASSWORD_RESET_CANCELLED,
+    PASSWORD_RESET_DECLINED,
+    PASSWORD_RESET_OPENED,
+    PASSWORD_RESET_PROPOSED,
+    SELLER_UNLOCKED,
+)
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId
 from ledger.names import is_same_person
@@ -63,7 +70,7 @@ class UnlockSeller(EndsStop):
     @property
     def stop(self) -> Stop:
         # A further wrong password changes the lockout that the proposal showed, which fails it too.
-        actions = {"seller_unlocked": "unlocked the seller", "password_reset_opened": "reset the password"}
+        actions = {SELLER_UNLOCKED: "unlocked the seller", PASSWORD_RESET_OPENED: "reset the password"}
         return Stop(f"{self.shop}/{self.seller}", actions)
 
     def execute(self, context: Context) -> Result:
@@ -78,7 +85,7 @@ class UnlockSeller(EndsStop):
         if lockout.is_clear:
             return Result(data, f"{who} was not locked; nothing is changed")
         store.unlock_seller(context.connection, self.shop, self.seller)
-        context.record("seller_unlocked", f"{self.shop}/{self.seller}", lockout.as_details())
+        context.record(SELLER_UNLOCKED, f"{self.shop}/{self.seller}", lockout.as_details())
         return Result(
             data, f"{who} is unlocked; {lockout.failed_attempts} failed password attempts are cleared"
         )
@@ -110,7 +117,7 @@ class ResetPassword(Command):
         second_call=SecondCall(
             "password reset",
             ("shop", "seller", "event"),
-            "password_reset_proposed",
+            PASSWORD_RESET_PROPOSED,
             "seller reset-password",
             switches=("cancel",),
         ),
@@ -200,7 +207,7 @@ class ResetPassword(Command):
             now=now,
         )
         details = {"event_id": self.event, "first_name": maker, "valid_until": until, **_as_details(check)}
-        context.record("password_reset_opened", self._subject, {**details, "was": lockout.as_details()})
+        context.record(PASSWORD_RESET_OPENED, self._subject, {**details, "was": lockout.as_details()})
         return self._stop_payouts(context, until)
 
     @property
@@ -210,7 +217,7 @@ class ResetPassword(Command):
     def _cancel(self, context: Context, now: datetime) -> Result:
         if not (ended := store.cancel_resets(context.connection, self.shop, self.seller, now=now)):
             return self._report_undecided(context, "none", "no reset is proposed or open; nothing is changed")
-        context.record("password_reset_cancelled", self._subject, {"ended": ended})
+        context.record(PASSWORD_RESET_CANCELLED, self._subject, {"ended": ended})
         seller = find_seller(context.connection, self.shop, self.seller)
         is_valid = seller is not None and not seller.password_reset_lapsed
         old = "is valid" if is_valid else "stays invalid, because an earlier reset has lapsed"
@@ -222,7 +229,7 @@ class ResetPassword(Command):
         if event in {request.event_id for request in undecided}:
             store.decline_reset(connection, self.shop, self.seller, event, now=now)
             # Not `password_reset_cancelled`, from which a replay concludes that an approved reset is void.
-            context.record("password_reset_declined", self._subject, {"event_id": event})
+            context.record(PASSWORD_RESET_DECLINED, self._subject, {"event_id": event})
             return self._report_undecided(context, "cancelled", f"request {event} is declined")
         raise CommandFailed(
             f"event {event}: it is not an undecided request of this seller; `holdfast seller show` names"
@@ -252,7 +259,7 @@ class ResetPassword(Command):
         store.propose_reset(
             connection, self.shop, self.seller, event, by=by, why=self.why, identity_check=check, now=now
         )
-        context.record("password_reset_proposed", self._subject, {"event_id": event, **_as_details(check)})
+        context.record(PASSWORD_RESET_PROPOSED, self._subject, {"event_id": event, **_as_details(check)})
         return self._result("proposed", f"{by} proposed to reset the password; it needs a second operator")
 
     def _require_check_for_passkey(self, connection: Connection, check: str | None) -> None:

@@ -13,6 +13,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import CommandFailed
+from holdfast.office.sellers.actions import SELLER_UNVERIFIED, SELLER_VERIFIED
 from ledger.ids import new_id
 from ledger.states import Verification
 from workers.payout.gate.reports import with_stop_report
@@ -67,8 +68,8 @@ class VerifySeller(_RecordVerdict, EndsStop):
     @property
     def stop(self) -> Stop:
         actions = {
-            "seller_verified": "verified the seller",
-            "seller_unverified": "withdrew the seller's verification",
+            SELLER_VERIFIED: "verified the seller",
+            SELLER_UNVERIFIED: "withdrew the seller's verification",
         }
         return Stop(f"{self.shop}/{self.seller}", actions)
 
@@ -111,7 +112,7 @@ class VerifySeller(_RecordVerdict, EndsStop):
             "valid_until": self.valid_until,
             "name": "none" if name is None else "unchanged",
         }
-        context.record("seller_verified", f"{self.shop}/{self.seller}", details)
+        context.record(SELLER_VERIFIED, f"{self.shop}/{self.seller}", details)
         until = f" until {moment(self.valid_until)} UTC" if self.valid_until else ""
         return self._result(context, f"is verified{until}")
 
@@ -156,7 +157,7 @@ class UnverifySeller(_RecordVerdict):
         now = lock_verdicts(work)
         standing = store.find_verdict(work.connection, self.shop, self.seller)
         if standing and standing.by_operators and standing.state == Verification.UNVERIFIED:
-            context.record("seller_unverified", f"{self.shop}/{self.seller}", {"repeated": True})
+            context.record(SELLER_UNVERIFIED, f"{self.shop}/{self.seller}", {"repeated": True})
             return self._result(context, "is unverified already; your reason is logged", changed=False)
         verdict = store.IdentityVerdict(
             verdict_id=new_id(),
@@ -170,7 +171,7 @@ class UnverifySeller(_RecordVerdict):
         )
         record_verdicts(work, None, [(verdict, None)], now=now)
         before = standing.state if standing else Verification.UNVERIFIED
-        context.record("seller_unverified", f"{self.shop}/{self.seller}", {"before": before})
+        context.record(SELLER_UNVERIFIED, f"{self.shop}/{self.seller}", {"before": before})
         result = self._result(context, "is unverified until two operators run `holdfast seller verify`")
         return with_stop_report(
             work.connection, result, find_open_transfers(work.connection, self.shop, self.seller)

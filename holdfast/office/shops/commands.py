@@ -11,6 +11,7 @@ from accounting.actions.result import Result, Table
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import unknown
+from holdfast.office.shops.actions import SHOP_CLOSED, SHOP_RESUMED, SHOP_SUSPENDED
 from holdfast.office.shops.remaining_store import RemainingBalance, find_remaining
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
@@ -62,9 +63,9 @@ class _EndsSuspension(EndsStop):
     @property
     def stop(self) -> Stop:
         actions = {
-            "shop_suspended": "suspended the shop",
-            "shop_resumed": "resumed the shop",
-            "shop_closed": "closed the shop",
+            SHOP_SUSPENDED: "suspended the shop",
+            SHOP_RESUMED: "resumed the shop",
+            SHOP_CLOSED: "closed the shop",
         }
         return Stop(self.shop, actions)
 
@@ -83,7 +84,7 @@ class ResumeShop(_EndsSuspension):
         if before is None:
             raise unknown("shop", self.shop)
         if before != "active":
-            context.record("shop_resumed", self.shop)
+            context.record(SHOP_RESUMED, self.shop)
         reminder = remind_of_pause(context.connection, self.shop, until=_CAN_REFUND)
         return Result(
             {"shop": self.shop, "state": "active", "releases_paused": bool(reminder)},
@@ -111,7 +112,7 @@ class CloseShop(_EndsSuspension):
             raise unknown("shop", shop)
         if before != "closing":
             work.emit(new_id(), shop, ShopClosing(shop_id=shop))
-            context.record("shop_closed", shop, {"before": before})
+            context.record(SHOP_CLOSED, shop, {"before": before})
         remaining = find_remaining(work.connection, shop)
         outcome = " already" if before == "closing" else ": new orders are rejected"
         return Result(

@@ -11,6 +11,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from accounting.retention.horizon_store import Kind, find_archived_before
+from holdfast.office.shops.actions import EVENTS_REPLAYED
 from holdfast.office.shops.event_store import Span, count_events, read_pages
 from infra.keys.senders import KeyStore
 from infra.messaging.outbox import group_events
@@ -53,7 +54,7 @@ class ReplayEvents(PagedCommand):
             archived = find_archived_before(context.connection, Kind.EVENTS)
             details = {"since": span.since, "until": span.until, "events": found}
             if not self.dry_run:
-                context.record("events_replayed", self.shop, details)
+                context.record(EVENTS_REPLAYED, self.shop, details)
         published = _publish(session, span) if found and not self.dry_run else 0
         return Result(
             {"shop": self.shop, **details, "published": published},

@@ -4,6 +4,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from accounting.actions.kinds import SubjectKind
 from accounting.journal.platform_balance import find_platform_balance
 from holdfast.console.web import PageError, Visit, page
 from holdfast.office.action_log import find_actions
@@ -66,7 +67,7 @@ def show_shop(visit: Visit) -> Response:
             destinations=list_destinations(connection, shop, NO_SELLER),
             payouts=payouts,
             whereabouts=find_whereabouts(connection, [payout.end_to_end_id for payout in payouts]),
-            actions=find_actions(connection, subject=shop, after=None).items[:_SHOWN],
+            actions=find_actions(connection, subject=shop, kind=SubjectKind.SHOP, after=None).items[:_SHOWN],
         )
 
 

@@ -15,6 +15,7 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.shops.actions import SHOP_KEY_REVOKED, SHOP_PAGE_ENABLED
 from holdfast.office.shops.keys.store import end_sender_key
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
 from infra.keys.senders import TooManyKeys, add_sender_key, list_sender_keys
@@ -76,8 +77,8 @@ class EnablePage(EndsStop):
     @property
     def stop(self) -> Stop:
         actions = {
-            "shop_page_enabled": "enabled the page",
-            "shop_key_revoked": "disabled the page or revoked another key of the shop",
+            SHOP_PAGE_ENABLED: "enabled the page",
+            SHOP_KEY_REVOKED: "disabled the page or revoked another key of the shop",
         }
         return Stop(self.shop, actions)
 
@@ -106,7 +107,7 @@ class EnablePage(EndsStop):
         page = {"name": self.name, "public_key": base64.b64encode(material).decode(), "key_id": key_id}
         if before != self.name or key_id not in known:
             store.set_page_name(connection, self.shop, self.name)
-            context.record("shop_page_enabled", self.shop, {**page, "name_before": before})
+            context.record(SHOP_PAGE_ENABLED, self.shop, {**page, "name_before": before})
         return Result({"shop": self.shop, **page}, f"shop {self.shop} has a seller page, named {self.name}")
 
     def _choose_key(self, context: Context) -> bytes:

@@ -18,6 +18,12 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed, NotYet, unknown
+from holdfast.office.shops.actions import (
+    SHOP_WEBHOOK_REMOVED,
+    SHOP_WEBHOOK_RETRIED,
+    SHOP_WEBHOOK_SET,
+    SHOP_WEBHOOK_TESTED,
+)
 from infra.crypto.encryption import DecryptionFailed
 from infra.crypto.signatures import InvalidKey, parse_hmac_secret
 from infra.messaging.outbox import StoredEvent, group_events, write_outbox
@@ -178,7 +184,7 @@ class SetWebhook(Command):
                 "after": _reported(after),
                 "has_new_secret": has_new_secret,
             }
-            context.record("shop_webhook_set", self.shop, details)
+            context.record(SHOP_WEBHOOK_SET, self.shop, details)
         wanted = ", ".join(after.types) or "all events"
         wanted += ", except those that are reply_only," if after.facts_only else ""
         warning = f"{discarded} undelivered events are no longer sent" if discarded else None
@@ -247,7 +253,7 @@ class SendTestWebhook(Command):
         delivery_store.insert_test(context.connection, event)
         if state.probe_at is not None:
             store.write_breaker(context.connection, self.shop, state.failure_score, state.now)
-        context.record("shop_webhook_tested", self.shop, {"event_id": event.event_id})
+        context.record(SHOP_WEBHOOK_TESTED, self.shop, {"event_id": event.event_id})
         return Result(
             {"shop": self.shop, "event_id": event.event_id},
             f"a test event for shop {self.shop} is queued; its result becomes the endpoint's last status",
@@ -268,7 +274,7 @@ class RetryWebhook(Command):
         count = delivery_store.count_undelivered(context.connection, self.shop)
         _retry_now(context, self.shop)
         if count:
-            context.record("shop_webhook_retried", self.shop, {"events": count})
+            context.record(SHOP_WEBHOOK_RETRIED, self.shop, {"events": count})
         return Result({"shop": self.shop, "events": count}, f"{count} events of shop {self.shop} are due now")
 
 
@@ -296,7 +302,7 @@ class RemoveWebhook(Command):
         store.delete_secrets(connection, self.shop)
         store.delete_endpoint(connection, self.shop)
         context.record(
-            "shop_webhook_removed", self.shop, {"before": _reported(state.endpoint), "events": count}
+            SHOP_WEBHOOK_REMOVED, self.shop, {"before": _reported(state.endpoint), "events": count}
         )
         queue = shop_queue(self.shop)[0].name
         return Result(

@@ -4,6 +4,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from accounting.actions.kinds import SubjectKind
 from holdfast.console.changes import describe_action
 from holdfast.console.web import Visit, page
 from holdfast.office.action_log import find_actions, read_audits
@@ -11,8 +12,11 @@ from holdfast.office.action_log import find_actions, read_audits
 
 def show_activity(visit: Visit) -> Response:
     operator, subject = (visit.query.get(name, "").strip() or None for name in ("operator", "subject"))
+    kind = SubjectKind.__members__.get(visit.query.get("kind", "").upper())
     with visit.reading() as connection:
-        actions = find_actions(connection, operator=operator, subject=subject, after=visit.query.get("after"))
+        actions = find_actions(
+            connection, operator=operator, subject=subject, kind=kind, after=visit.query.get("after")
+        )
         audits = read_audits(connection)
     return visit.render(
         "activity",

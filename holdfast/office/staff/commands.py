@@ -17,8 +17,16 @@ from accounting.actions.result import Result
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money, required_currency
 from accounting.errors import BadUsage, CommandFailed
-from accounting.journal.safeguard_log import ACCEPTED, accept_row, find_violations
+from accounting.journal.safeguard_log import accept_row, find_violations
 from accounting.operators import store
+from holdfast.office.staff.actions import (
+    APPROVAL_LIMIT_CHANGED,
+    OPERATOR_ADDED,
+    OPERATOR_REMOVED,
+    PRODUCTION_GUARDED,
+    PRODUCTION_UNGUARDED,
+    SAFEGUARD_ACCEPTED,
+)
 from infra.postgres.deployment import are_logins_enforced, guard_terms
 from infra.postgres.namespace import schema_of
 from infra.postgres.roles import role_name
@@ -54,8 +62,8 @@ class AddOperator(EndsStop):
     @property
     def stop(self) -> Stop:
         actions = {
-            "operator_added": "changed this operator's roles",
-            "operator_removed": "removed this operator",
+            OPERATOR_ADDED: "changed this operator's roles",
+            OPERATOR_REMOVED: "removed this operator",
         }
         return Stop(self.name, actions)
 
@@ -92,7 +100,7 @@ class AddOperator(EndsStop):
                 )
             store.end_operator(connection, login, by=context.operator)
             store.insert_operator(connection, name, login, roles, by=context.operator)
-            context.record("operator_added", name, {"login": login, "roles": roles})
+            context.record(OPERATOR_ADDED, name, {"login": login, "roles": roles})
         warning = (
             f"{login} has the database owner's privileges and can bypass dual control: in production, give"
             " each operator a personal login"
@@ -145,8 +153,8 @@ class SwitchProduction(EndsStop):
     @property
     def stop(self) -> Stop:
         actions = {
-            "production_guarded": "switched dual control on",
-            "production_unguarded": "switched dual control off",
+            PRODUCTION_GUARDED: "switched dual control on",
+            PRODUCTION_UNGUARDED: "switched dual control off",
         }
         return Stop("all shops", actions)
 
@@ -156,7 +164,7 @@ class SwitchProduction(EndsStop):
     def execute(self, context: Context) -> Result:
         is_on = self.state is Switch.ON
         if guard_terms(context.connection, production=is_on):
-            context.record("production_guarded" if is_on else "production_unguarded", "all shops")
+            context.record(PRODUCTION_GUARDED if is_on else PRODUCTION_UNGUARDED, "all shops")
         needed = "two operators" if is_on else "one operator"
         return Result({"production": is_on}, f"changes to terms, keys, accounts and limits need {needed}")
 
@@ -202,7 +210,7 @@ class SetApprovalLimit(EndsStop):
     @property
     def stop(self) -> Stop:
         currency, _ = self._wanted()
-        return Stop(f"{self.kind} {currency}", {"bound_changed": "changed this limit"})
+        return Stop(f"{self.kind} {currency}", {APPROVAL_LIMIT_CHANGED: "changed this limit"})
 
     def check(self) -> None:
         self._wanted()
@@ -224,7 +232,7 @@ class SetApprovalLimit(EndsStop):
         if new != old:
             limits.write_bound(context.connection, self.kind, currency, new)
             details = {"before": old.as_details(), "after": new.as_details()}
-            context.record("bound_changed", f"{self.kind} {currency}", details)
+            context.record(APPROVAL_LIMIT_CHANGED, f"{self.kind} {currency}", details)
         return self._result()
 
     def _find_old(self, context: Context, currency: str) -> Bound:
@@ -267,7 +275,7 @@ class AcceptChange(Command):
                 f"the audit reports nothing about {row}: name the row as `holdfast audit` does"
             )
         accepted = accept_row(context.connection, row)
-        context.record(ACCEPTED, row, {"violations": violations, "row": accepted})
+        context.record(SAFEGUARD_ACCEPTED, row, {"violations": violations, "row": accepted})
         return Result(
             {"row": row, "values": accepted, "violations": violations},
             f"{row} is accepted as it is now" if accepted else f"the deletion of {row} is accepted",

@@ -18,6 +18,7 @@ from holdfast.approvals.store import Proposal
 from holdfast.office.bank.files.adding_commands import AddBankFiles, require_same_terms
 from holdfast.office.bank.files.dry_runs import read_dry_run, request_dry_run, require_terms
 from holdfast.office.payouts.destination_commands import read_account
+from holdfast.office.staff.actions import PROPOSED_ACCOUNT_VIEWED, PROPOSED_ENTRIES_VIEWED
 
 # Other commands' files are secrets, and are never disclosed.
 REGISTER_AN_ACCOUNT: Final = frozenset({"shop destination add", "seller destination add"})
@@ -44,7 +45,7 @@ class ShowProposedAccount(Disclosure):
             raise CommandFailed(f"proposal {number} registers no payout account")
         files = _decrypt_for_approver(context, found, "account")
         name = found.content["file"]
-        context.record("proposed_account_viewed", f"proposal {number}")
+        context.record(PROPOSED_ACCOUNT_VIEWED, f"proposal {number}")
         return read_account(InputFile(name, files[name])).model_dump(mode="json", exclude={"type"})
 
 
@@ -68,7 +69,7 @@ class ShowProposedEntries(Disclosure):
     def execute(self, context: Context) -> Result:
         """Pass on the entries, which the connector has encrypted to `reply_key`."""
         answer = read_dry_run(context.connection, context.session, self._find_upload(context))
-        context.record("proposed_entries_viewed", f"proposal {self.proposal}")
+        context.record(PROPOSED_ENTRIES_VIEWED, f"proposal {self.proposal}")
         return Result(answer.entries or {}, "the answer is encrypted for its requester")
 
     def _find_upload(self, context: Context) -> RawFile:

@@ -22,6 +22,7 @@ from banks.iso20022.payments.fitting_debits import find_fitting_files
 from holdfast.office.bank.files.proposed import ADD_BANK_FILES, describe_added_files
 from holdfast.office.payouts.batches.decisions import find_resets
 from holdfast.office.payouts.facts import read_seller_facts, utc
+from holdfast.office.sellers.actions import SELLER_FROZEN
 from holdfast.office.sellers.figures import read_seller_figures
 from holdfast.office.shops.balances import find_open_disputes, read_shop_balances
 from holdfast.office.shops.carry_over.review import DOUBTS_SHOWN, review_sellers
@@ -425,7 +426,7 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
             silently = ", silently" if freeze.is_silent else ""
             facts += [("Frozen", f"{utc(freeze.frozen_at)}, {freeze.reason}{silently}")]
             subject = f"{about.shop}/{seller}"
-            for action in find_actions(connection, action="seller_frozen", subject=subject, limit=1):
+            for action in find_actions(connection, action=SELLER_FROZEN.name, subject=subject, limit=1):
                 facts += [("Frozen by", f"{action.operator}: {action.reason or 'no reason given'}")]
         if facts:
             yield _record(f"Seller {seller} of {about.shop}", *facts)

@@ -11,11 +11,24 @@ from accounting.actions.command import WARNING, Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
+from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.reconciliation.manual_refund_store import find_refund_fits
+from holdfast.office.suspense.actions import (
+    CREDIT_ASSIGNED,
+    CREDIT_COMBINED,
+    CREDIT_SENT_BACK,
+    CREDIT_SPLIT,
+    DEBIT_DECIDED,
+    DEBT_REPAID,
+    DIFFERENCE_BOOKED,
+    ENTRY_BOOKED,
+    MATCH_UNDONE,
+    SHORTAGE_ACCEPTED,
+)
 from workers.payment.statement_entries import splitting, suspense
 from workers.payment.statement_entries.part_store import Part
 from workers.payment.statement_entries.suspense import Assigned, BookedAs
@@ -46,7 +59,9 @@ class _MatchCommand(_EntryCommand):
     shop: fields.ShopOption
     order: _OrderOption
 
-    def _report(self, context: Context, action: str, assigned: Assigned, text: str, **amounts: int) -> Result:
+    def _report(
+        self, context: Context, action: ActionKind, assigned: Assigned, text: str, **amounts: int
+    ) -> Result:
         details = {
             "credit_id": assigned.credit_id,
             "shop": self.shop,
@@ -92,7 +107,7 @@ class AssignCredit(_MatchCommand):
         )
         funds = "already funds" if assigned.again else "funds"
         text = f"{funds} order {self.order} of {self.shop}"
-        return self._report(context, "credit_assigned", assigned, text)
+        return self._report(context, CREDIT_ASSIGNED, assigned, text)
 
 
 class AcceptCredit(_MatchCommand):
@@ -127,7 +142,7 @@ class AcceptCredit(_MatchCommand):
             rest = f"{money(netted, accepted.currency)} is netted against unsent refunds, {rest}"
         text = f"is matched to order {self.order} of {self.shop}; {rest}"
         return self._report(
-            context, "shortage_accepted", accepted, text, short=short, netted=netted, surplus=surplus
+            context, SHORTAGE_ACCEPTED, accepted, text, short=short, netted=netted, surplus=surplus
         )
 
 
@@ -174,7 +189,7 @@ class CombineCredits(Command):
                     "netted": assigned.netted_minor,
                     "currency": assigned.currency,
                 }
-                context.record("credit_combined", f"{self.shop}/{self.order}", details)
+                context.record(CREDIT_COMBINED, f"{self.shop}/{self.order}", details)
         # The first credit carries the shortage or surplus.
         first = combined[0]
         amount_minor = sum(assigned.amount_minor for assigned in combined)
@@ -202,7 +217,7 @@ class _SplittingCommand(_EntryCommand):
 
     def _record_split(self, context: Context, credit_id: UUID, parts: list[Part], currency: str) -> None:
         amounts = ", ".join(money(part.amount_minor, currency) for part in parts)
-        context.record("credit_split", self.subject, {"credit_id": credit_id, "parts": amounts})
+        context.record(CREDIT_SPLIT, self.subject, {"credit_id": credit_id, "parts": amounts})
 
     @staticmethod
     def _with_rest(data: dict[str, object], text: str, rest: Part | None, currency: str) -> Result:
@@ -247,7 +262,7 @@ class SplitCredit(_SplittingCommand):
             parts.append({"order": order, "amount": part.amount_minor, "statement_line": part.statement_line})
             if not split.again:
                 details = {"credit_id": part.id, "bank": self.bank, "currency": split.currency}
-                context.record("credit_assigned", f"{self.shop}/{order}", details | parts[-1])
+                context.record(CREDIT_ASSIGNED, f"{self.shop}/{order}", details | parts[-1])
         if not split.again:
             all_parts = [*split.parts.values(), *filter(None, [split.rest])]
             self._record_split(context, split.credit_id, all_parts, split.currency)
@@ -294,7 +309,7 @@ class RepayDebt(_SplittingCommand):
         details |= {"amount": part.amount_minor, "owed": repaid.owed_minor, "currency": currency}
         if not repaid.again:
             entry = {"bank": self.bank, "statement_line": part.statement_line}
-            context.record("debt_repaid", f"{self.shop}/{self.seller}", details | entry)
+            context.record(DEBT_REPAID, f"{self.shop}/{self.seller}", details | entry)
         if repaid.rest is not None:
             self._record_split(context, repaid.credit_id, [part, repaid.rest], currency)
         repays = "already repays" if repaid.again else "repays"
@@ -329,7 +344,7 @@ class ReturnCredit(_EntryCommand):
             "state": sent.state,
         }
         if not sent.again:
-            context.record("credit_sent_back", self.subject, details)
+            context.record(CREDIT_SENT_BACK, self.subject, details)
         what = f"is already {sent.state}" if sent.again else "is being returned to the payer"
         amount = money(sent.amount_minor, sent.currency)
         return Result(details | {"again": sent.again}, f"{amount} of {self.line} {what}")
@@ -357,7 +372,7 @@ class UndoMatch(_EntryCommand):
             "currency": undone.currency,
             "credits": len(undone.credit_ids),
         }
-        context.record("match_undone", self.subject, details)
+        context.record(MATCH_UNDONE, self.subject, details)
         return Result(
             details,
             f"order {undone.order_id} of {undone.shop_id} is no longer funded; its credits are back in"
@@ -413,7 +428,7 @@ class ResolveDebit(_EntryCommand):
             text.append(f"{cost} of that had already been returned, and is booked as an operating cost")
         if not decided.again:
             # Also a cost of 0, so that an approval fails if there is one by then.
-            context.record("debit_decided", self.subject, details | {"cost": decided.cost_minor})
+            context.record(DEBIT_DECIDED, self.subject, details | {"cost": decided.cost_minor})
         return Result(details | {"again": decided.again}, text)
 
 
@@ -445,7 +460,7 @@ class _BookEntry(_EntryCommand):
         details = {"as": category.value, "amount": booked.amount_minor, "currency": booked.currency}
         if not booked.again:
             self._check_entry(context.connection)
-            context.record("line_booked", self.subject, details | {"line_id": booked.line_id})
+            context.record(ENTRY_BOOKED, self.subject, details | {"line_id": booked.line_id})
         amount = money(booked.amount_minor, booked.currency)
         way = "received" if booked.is_credit else "paid"
         warning = None
@@ -561,7 +576,7 @@ class BookDifference(_BookEntry):
         amount = {"amount": booked.amount_minor, "currency": booked.currency}
         if not booked.again:
             details = {"payout_id": booked.payout_id, "borne_by": self.borne_by, **amount}
-            context.record("difference_booked", self.subject, details)
+            context.record(DIFFERENCE_BOOKED, self.subject, details)
         return Result(
             {"as": self.category.value, **amount, "borne_by": booked.borne_by, "again": booked.again},
             f"{money(booked.amount_minor, booked.currency)} of the payout "

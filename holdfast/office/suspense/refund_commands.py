@@ -16,6 +16,7 @@ from accounting.reconciliation.manual_refund_store import (
     find_unmatched_attempts,
 )
 from holdfast.office.refunds.commands import RefundCommand, SettleRefund, lock_refund
+from holdfast.office.suspense.actions import REFUND_DEBIT_MATCHED
 from ledger.accounts import HOUSE, NO_SELLER
 from ledger.ids import refund_attempt_id
 from ledger.postings import Posting, PostingKind
@@ -85,7 +86,7 @@ class MatchRefund(RefundCommand):
         _book(context, debit, end_to_end_id)
         details |= {"end_to_end_id": end_to_end_id, "reversed_booking": debit.booked_as}
         replaced = {"bank_end_to_end_id": debit.end_to_end_id}
-        context.record("refund_debit_matched", f"{self.shop}/{refund.order_id}", details | replaced)
+        context.record(REFUND_DEBIT_MATCHED, f"{self.shop}/{refund.order_id}", details | replaced)
         text = f"{entry} is matched to {paid}"
         if debit.booked_as is not None:
             text += f"; its booking as {debit.booked_as.replace('_', ' ')} is reversed"

@@ -15,6 +15,7 @@ from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
+from holdfast.office.suspense.actions import CREDIT_RETURN_ENDED, RETURN_MATCHED
 from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind
 from workers.messages import ReconcileEntries
@@ -63,7 +64,7 @@ class MatchReturn(Command):
             suspense_store.mark_as_return(context.connection, credit.credit_id, self.transfer)
             context.work.command(PAYOUT_BANK, ReconcileEntries(line_ids=(credit.credit_id,)))
             shortfall = {"short": sent.amount_minor - credit.amount_minor}
-            context.record("return_matched", f"{self.bank}/{self.line}", details | shortfall)
+            context.record(RETURN_MATCHED, f"{self.bank}/{self.line}", details | shortfall)
         amount = money(credit.amount_minor, credit.currency)
         matched = "already matched" if again else "matched"
         text = f"{amount} of {self.line} is {matched} as the return of {self.transfer}"
@@ -105,7 +106,7 @@ class ResolveCreditReturn(ResolveInstruction):
     example = "house 6b50d878-0000000001 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
     button = "record the return's outcome"
     form = Form("Record a return's outcome", RESOLUTION_TEXT)
-    action = "credit_return_ended"
+    action = CREDIT_RETURN_ENDED
 
     bank: fields.BankArgument
     line: fields.LineArgument

@@ -18,6 +18,14 @@ from accounting.amounts import Amount, money
 from accounting.day_close.checks import OPENING_BALANCE_NOTE
 from accounting.errors import BadUsage, CommandFailed
 from banks.iso20022.calendar_store import find_calendar, find_days_by_hand
+from holdfast.office.bank.actions import (
+    BANK_ACCOUNT_ADDED,
+    BANK_ACCOUNT_ENDED,
+    BANK_ACCOUNT_PAYS_OUT,
+    BANK_ACCOUNT_RECEIVES,
+    CASH_ASSIGNED,
+    QUIET_DAYS_CONFIRMED,
+)
 from holdfast.office.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
 from ledger.references import comparable
 from schemas.bank_numbers import STRICT_BIC
@@ -167,7 +175,7 @@ class AddBankAccount(_AccountCommand):
                 opening_minor=opening_minor,
                 opening_day=self.as_of,
             )
-            context.record("bank_account_added", self.bank, given | {"account": self.account})
+            context.record(BANK_ACCOUNT_ADDED, self.bank, given | {"account": self.account})
             if self.as_of is not None:
                 count_since_opening(
                     work, bank_id=self.bank, account_key=self.key, currency=self.currency, after=self.as_of
@@ -219,7 +227,7 @@ class AssignCash(_AccountCommand):
         )
         details = {"account": self.account, "amount": amount_minor, "currency": currency, "id": self.id_}
         if is_new:
-            context.record("cash_assigned", self.bank, details)
+            context.record(CASH_ASSIGNED, self.bank, details)
         return Result(
             details | {"bank": self.bank, "again": not is_new},
             f"{money(amount_minor, currency)} is assigned to account {self.account} of bank {self.bank}",
@@ -259,7 +267,7 @@ class ConfirmQuietDays(_AccountCommand):
         if days.end_of(self.through) > context.now:
             raise CommandFailed(f"--through: {self.through} has not ended at the bank: give an earlier day")
         details = {"account": account, "through": self.through}
-        context.record(store.QUIET_DAYS_CONFIRMED, self.bank, details)
+        context.record(QUIET_DAYS_CONFIRMED, self.bank, details)
         return Result(
             details | {"bank": self.bank},
             f"account {account} had no entries up to and including {self.through}",
@@ -276,7 +284,7 @@ class EndBankAccount(_AccountCommand):
     def execute(self, context: Context) -> Result:
         if self._lock_registered(context.connection)["ended_at"] is None:
             store.end_bank_account(context.connection, self.bank, self.key)
-            context.record("bank_account_ended", self.bank, {"account": self.account})
+            context.record(BANK_ACCOUNT_ENDED, self.bank, {"account": self.account})
         return self._describe(context.connection)
 
 
@@ -331,7 +339,7 @@ class ChooseReceivingAccount(_AccountCommand):
             "before": before,
             **details,
         }
-        context.record("bank_account_receives", self.bank, changed)
+        context.record(BANK_ACCOUNT_RECEIVES, self.bank, changed)
         buyers = "buyers" if shop is None else f"buyers of shop {shop}"
         return Result(
             changed | {"bank": self.bank},
@@ -362,5 +370,5 @@ class ChoosePayoutAccount(_AccountCommand):
         if not known["payouts"]:
             store.pay_out_from(context.connection, self.bank, self.key, currency=known["currency"])
             details = {"account": self.account, "currency": known["currency"]}
-            context.record("bank_account_pays_out", self.bank, details)
+            context.record(BANK_ACCOUNT_PAYS_OUT, self.bank, details)
         return self._describe(context.connection)

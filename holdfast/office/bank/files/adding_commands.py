@@ -18,6 +18,7 @@ from banks.iso20022.added import store
 from banks.iso20022.added.members import EXPORT_LESS, MAX_BYTES, plain_name
 from banks.iso20022.added.preview import PATIENCE_SECONDS, MemberPreview, Totals, describe_other_account
 from banks.iso20022.added.store import AddedFile
+from holdfast.office.bank.actions import BANK_FILES_ADDED
 from holdfast.office.bank.files.dry_runs import read_dry_run, request_dry_run
 
 _ADD_AGAIN: Final = "nothing is booked: add the file again"
@@ -84,7 +85,7 @@ class AddBankFiles(Command):
                     connection, AddedFile(member.file, member.sha256, answer.terms_digest), sealed
                 )
         details = {**_summarize(new), "files_added_before": added_before or None, "preview": preview}
-        context.record("bank_files_added", name, details)
+        context.record(BANK_FILES_ADDED, name, details)
         return Result(
             data,
             f"files added: {len(new)}; `holdfast bank files list` shows them within seconds",

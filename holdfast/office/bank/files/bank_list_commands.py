@@ -23,6 +23,7 @@ from banks.iso20022.formats.own_ids import supplement_id
 from banks.iso20022.payments import completeness_store as store
 from banks.iso20022.payments.bank_list import ListedFile, describe_period, read_bank_list
 from banks.iso20022.payments.completeness_store import FileTotal, Proof
+from holdfast.office.bank.actions import BANK_LIST_CONFIRMED
 from schemas.fields import format_rfc3339
 
 _NAMED_AT_MOST: Final = 20
@@ -162,7 +163,7 @@ class ConfirmBankList(Command):
             "submitted_but_not_listed": sorted(unlisted),
         }
         context.record(
-            "bank_list_confirmed", "kept", details | {"lost_until": until, "evidence": self.evidence}
+            BANK_LIST_CONFIRMED, "kept", details | {"lost_until": until, "evidence": self.evidence}
         )
         summary = f"files at the bank: {len(at_bank)}; added to `kept`: {len(new)}; see `recover report`"
         warnings = [

@@ -19,6 +19,14 @@ from banks.iso20022.payments.fitting_debits import mark_debits_checked
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
+from holdfast.office.bank.actions import (
+    BANK_FILE_DISCARDED,
+    BANK_FILE_DISMISSED,
+    BANK_FILE_RESOLVED,
+    BANK_FILE_RETRIED,
+    BANK_FILES_LOST,
+    BANK_PAYMENTS_CANCELLED,
+)
 from holdfast.office.bank.files.gate_checks import check_now
 from holdfast.office.bank.files.safeguards import (
     QUIET_DAYS,
@@ -43,7 +51,7 @@ class RetryBankFile(Command):
     def execute(self, context: Context) -> Result:
         if not file_store.retry_bank_file(context.connection, self.file):
             raise CommandFailed(f"{self.file} is not a rejected file: see `holdfast bank files list`")
-        context.record("bank_file_retried", self.file)
+        context.record(BANK_FILE_RETRIED, self.file)
         return Result(
             {"file": self.file, "state": "retry"}, f"{self.file} will be processed again within seconds"
         )
@@ -65,7 +73,7 @@ class DismissBankFile(Command):
     def execute(self, context: Context) -> Result:
         if not file_store.dismiss_bank_file(context.connection, self.file):
             raise CommandFailed(f"{self.file} is not a refused file: see `holdfast bank files list`")
-        context.record("bank_file_dismissed", self.file)
+        context.record(BANK_FILE_DISMISSED, self.file)
         return Result({"file": self.file, "state": "dismissed"}, f"{self.file} is dismissed")
 
 
@@ -146,7 +154,7 @@ def fail_payments(context: Context, file: str, end_to_end_ids: Sequence[str], *,
     file_store.cancel_payments(connection, file, end_to_end_ids)
     decision_store.add(connection, file, end_to_end_ids)
     check_now(context.work, find_open_transfers_by_id(connection, end_to_end_ids).values())
-    context.record("bank_payments_cancelled", file, {"payments": end_to_end_ids, "evidence": evidence})
+    context.record(BANK_PAYMENTS_CANCELLED, file, {"payments": end_to_end_ids, "evidence": evidence})
 
 
 def _lock_file(context: Context, name: str) -> SentFile:
@@ -249,7 +257,7 @@ class ResolveBankFile(Command):
             "waits_in_out": sent.is_in_out,
             "evidence": self.evidence,
         }
-        context.record("bank_file_resolved", file, details | ({"fresh_day": True} if renews_day else {}))
+        context.record(BANK_FILE_RESOLVED, file, details | ({"fresh_day": True} if renews_day else {}))
         effect = self._describe_effect(sent, is_by_hand=days is not None, renews_day=renews_day)
         return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}", warning=_joined(warnings))
 
@@ -319,7 +327,7 @@ class DiscardBankFile(Command):
         # A file that operators had sent again may have been paid after all.
         payments = file_store.lock_pending_payments(context.connection, self.file)
         warning = require_no_debit(context.connection, self.file, _lock_file(context, self.file), payments)
-        context.record("bank_file_discarded", self.file, totals)
+        context.record(BANK_FILE_DISCARDED, self.file, totals)
         return Result(
             {"file": self.file, "payments": totals["payments"]},
             f"{self.file} will be discarded; those of its payments that may leave go into a new file",
@@ -343,5 +351,5 @@ class DeclareFilesLost(Command):
         lost = file_store.give_up_bank_files(context.connection)
         if not lost:
             raise CommandFailed("no payment file is missing")
-        context.record("bank_files_lost", lost[0], {"files": lost})
+        context.record(BANK_FILES_LOST, lost[0], {"files": lost})
         return Result({"lost": lost}, f"{len(lost)} payment files are marked as lost; restart the connector")

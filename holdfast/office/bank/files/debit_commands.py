@@ -22,6 +22,12 @@ from banks.iso20022.payments.fitting_debits import UnexplainedDebit, find_fittin
 from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store, reading_store
 from banks.iso20022.statements.decisions import OurTransfer
+from holdfast.office.bank.actions import (
+    BANK_FILE_RESOLVED,
+    BANK_FILE_TAKEN,
+    BANK_PAYEES_REVIEWED,
+    DEBIT_ASSIGNED,
+)
 from holdfast.office.bank.files.commands import FileArgument
 from ledger.names import is_same_person
 from workers.banking.debit_store import find_debits_in_suspense
@@ -29,7 +35,7 @@ from workers.payment.statement_entries import suspense_store
 
 _PAYMENT_HELP: Final = "A payment's id, as `bank files show` lists it; repeatable."
 # The actions by which an operator decides where a file goes.
-_HANDLING: Final = ("bank_file_taken", "bank_file_resolved")
+_HANDLING: Final = (BANK_FILE_TAKEN, BANK_FILE_RESOLVED)
 _ACTIONS_READ: Final = 1_000
 
 
@@ -155,7 +161,7 @@ def queue_assignment(
         "amount": debit.amount_minor,
         "currency": debit.currency,
     }
-    context.record("debit_assigned", f"{bank}/{line}", details)
+    context.record(DEBIT_ASSIGNED, f"{bank}/{line}", details)
     return details
 
 
@@ -194,9 +200,9 @@ class ReviewPayees(Command):
         taken = find_taken_file(context.connection, self.file)
         if taken is not None and is_same_person(taken.taken_by, context.operator):
             return self.policy.what
-        for name in _HANDLING:
+        for kind in _HANDLING:
             for action in find_actions(
-                context.connection, action=name, subject=self.file, limit=_ACTIONS_READ
+                context.connection, action=kind.name, subject=self.file, limit=_ACTIONS_READ
             ):
                 handlers = (action.operator, action.details.get("second_operator") or "")
                 if any(is_same_person(handler, context.operator) for handler in handlers):
@@ -211,5 +217,5 @@ class ReviewPayees(Command):
                 f"{others[0]} is no payment of {self.file} that waits for a review;"
                 f" see `{command_line('bank files show', self.file)}`"
             )
-        context.record("bank_payees_reviewed", self.file, {"payments": payments, "finding": self.finding})
+        context.record(BANK_PAYEES_REVIEWED, self.file, {"payments": payments, "finding": self.finding})
         return Result({"file": self.file, "reviewed": payments}, f"payments reviewed: {len(payments)}")

@@ -11,6 +11,7 @@ from accounting.actions.result import Result
 from accounting.errors import CommandFailed, Deferred, NotYet
 from banks.iso20022.payments.file_store import find_origin
 from banks.iso20022.statements import payer_store
+from holdfast.office.bank.actions import PAYER_VIEWED
 from workers.payment.statement_entries.suspense_store import find_open_credit
 
 _POLL_SECONDS: Final = 0.1
@@ -47,7 +48,7 @@ class ShowPayer(Disclosure):
                 f"the bank connector has not answered within {payer_store.PATIENCE_SECONDS} s: check with"
                 " `holdfast doctor` that it is running and upgraded, and try again"
             )
-        context.record("payer_viewed", f"{self.bank}/{self.line}")
+        context.record(PAYER_VIEWED, f"{self.bank}/{self.line}")
         return Result(reply.answer, "the answer is encrypted for its requester")
 
     def _find_line(self, context: Context) -> str:

@@ -10,6 +10,7 @@ from accounting.actions.result import Result, command_line
 from accounting.errors import CommandFailed
 from banks.iso20022.payments import file_store
 from banks.iso20022.statements.repeats import READ_ANYWAY
+from holdfast.office.bank.actions import BANK_FILE_READ_ANYWAY
 from holdfast.office.bank.files.commands import FileArgument
 
 
@@ -47,6 +48,6 @@ class ReadBankFileAnyway(Command):
             )
         file_store.retry_bank_file(context.connection, self.file, reads_anyway=True)
         context.record(
-            "bank_file_read_anyway", self.file, {"sha256": refusal.sha256, "refusal": refusal.reason}
+            BANK_FILE_READ_ANYWAY, self.file, {"sha256": refusal.sha256, "refusal": refusal.reason}
         )
         return Result({"file": self.file, "state": "retry"}, f"{self.file} will be booked within seconds")

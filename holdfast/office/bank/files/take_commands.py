@@ -11,6 +11,7 @@ from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments import request_store
 from banks.iso20022.payments.take_store import find_taken_file, find_waiting_payments
 from banks.iso20022.payments.upload_store import has_open_data_loss
+from holdfast.office.bank.actions import BANK_FILE_PAYEES_SHOWN, PAYMENTS_REQUESTED
 from workers.payout.pauses.store import find_pauses
 
 
@@ -54,7 +55,7 @@ class TakePayments(ConnectorRequest):
         if find_waiting_payments(context.connection) is None:
             raise CommandFailed("no payment waits to be taken")
         # The function `note_file_taken` finds this action by its name and subject.
-        context.record("payments_requested", f"take {request_id}")
+        context.record(PAYMENTS_REQUESTED, f"take {request_id}")
         return {}
 
 
@@ -71,5 +72,5 @@ class ShowPayees(ConnectorRequest):
         taken = find_taken_file(context.connection, self.file)
         if taken is None or not taken.pending:
             raise CommandFailed(f"{self.file} is not a taken file with pending payments: nothing is to sign")
-        context.record("bank_file_payees_shown", self.file)
+        context.record(BANK_FILE_PAYEES_SHOWN, self.file)
         return {}

@@ -14,6 +14,7 @@ from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
 from accounting.errors import NotYet
+from holdfast.office.payouts.actions import WITHDRAWAL_BATCH_APPROVED
 from holdfast.office.payouts.batches.decisions import Mentioned, find_resets
 from holdfast.office.payouts.batches.selection import BatchSelection, lock_and_select
 from infra.postgres.engine import read_now
@@ -109,7 +110,7 @@ class ApproveWithdrawalBatch(Command):
             details = totals | {"left_out": len(batch["left_out"]), "batch": batch}
             if revocation := selection.find(Cause.KEY_REVOKED):
                 details["key_revoked_at"] = max(revocation.values()).detail
-            context.record("withdrawal_batch_approved", self.shop, details)
+            context.record(WITHDRAWAL_BATCH_APPROVED, self.shop, details)
         data = {"shop": self.shop, **totals, **batch}
         return Result(data, self._describe(data), warning="; ".join(warnings) or None)
 

@@ -17,6 +17,7 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.errors import ApprovalRequired, BadUsage, CommandFailed
+from holdfast.office.repair.actions import MESSAGE_DISCARDED, MESSAGE_REPLAYED
 from holdfast.office.repair.quarantine import store
 from holdfast.office.repair.quarantine.republishing import NotReplayable, replayed_message
 from holdfast.office.repair.quarantine.store import Record, RecordFilter
@@ -208,9 +209,8 @@ def _refuse_missing(connection: Connection, selection: RecordFilter, records: Se
 def _close(context: Context, records: Sequence[Record], state: RecordState) -> None:
     if records:
         close_records(context.connection, [record.record_id for record in records], state=state)
-        context.record_each(
-            f"message_{state}", [(str(record.record_id), record.details) for record in records]
-        )
+        action = MESSAGE_REPLAYED if state is RecordState.REPLAYED else MESSAGE_DISCARDED
+        context.record_each(action, [(str(record.record_id), record.details) for record in records])
 
 
 def _composed(records: Sequence[Record], problems: set[str]) -> Iterator[tuple[Record, Outgoing]]:

@@ -7,6 +7,7 @@ from uuid import UUID
 import structlog
 from starlette.responses import Response
 
+from accounting.actions.kinds import SubjectKind
 from holdfast.console.formats import redacted
 from holdfast.console.web import PageError, Visit, page
 from holdfast.office.action_log import find_actions, find_message, find_messages, read_body
@@ -44,7 +45,7 @@ def show_message(visit: Visit) -> Response:
         if message is None:
             raise PageError.not_found("such message")
         body = read_body(connection, record_id, max_bytes=MAX_BODY_BYTES) if with_body else None
-        actions = find_actions(connection, subject=str(record_id), after=None).items
+        actions = find_actions(connection, subject=str(record_id), kind=SubjectKind.MESSAGE, after=None).items
     if with_body:
         log.info("console_body_shown", login=visit.session.login, record_id=str(record_id))
     lines = None if body is None else redacted(body.decode(errors="backslashreplace")).split("\n")

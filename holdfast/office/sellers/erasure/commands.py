@@ -11,6 +11,7 @@ from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from accounting.journal.balances import read_seller_balances
 from holdfast.office.payouts.facts import read_seller_facts
+from holdfast.office.sellers.actions import DESTINATION_REMOVED, SELLER_ERASED
 from holdfast.office.sellers.erasure import store
 from holdfast.office.sellers.erasure.decisions import OpenBusiness, find_obstacles
 from ledger.ids import new_id
@@ -73,10 +74,10 @@ class EraseSeller(Command):
         subject = f"{self.shop}/{self.seller}"
         for destination in list_destinations(work.connection, *key):
             remove_destination(work, (*key, destination.destination_id))
-            context.record("destination_removed", subject, {"destination_id": destination.destination_id})
+            context.record(DESTINATION_REMOVED, subject, {"destination_id": destination.destination_id})
         accounts = mark_destinations_erased(work.connection, *key, now=work.now)
         work.emit(new_id(), self.shop, SellerErased(seller_id=self.seller))
-        context.record("seller_erased", subject, {"destinations": sorted(accounts)})
+        context.record(SELLER_ERASED, subject, {"destinations": sorted(accounts)})
         overwritten = sum(accounts.values())
         text = (
             f"{who} is erased; accounts overwritten: {overwritten}; paid accounts kept until"

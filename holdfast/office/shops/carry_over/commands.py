@@ -10,6 +10,7 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.shops.actions import BALANCES_CARRIED_OVER
 from holdfast.office.shops.carry_over import store
 from holdfast.office.shops.carry_over.balance_files import BadBalanceFile, BalanceList, read_balances
 from holdfast.office.shops.carry_over.decisions import is_total_label
@@ -86,7 +87,7 @@ class CarryOverBalances(Command):
         repaid_minor = self._book(context, entry, balances)
         # The approver's page and the audit read `balances`.
         approved = {"credit_id": entry.credit_id, "balances": balances.amounts_minor}
-        context.record("balances_carried_over", f"{self.bank}/{self.line}", details | approved)
+        context.record(BALANCES_CARRIED_OVER, f"{self.bank}/{self.line}", details | approved)
         repays = f"; {money(repaid_minor, balances.currency)} of it repays debts" if repaid_minor else ""
         skipped = f"; balances of 0, skipped: {balances.skipped:,}" if balances.skipped else ""
         return Result(

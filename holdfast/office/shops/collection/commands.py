@@ -14,6 +14,7 @@ from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.errors import BadUsage, CommandFailed
 from holdfast.office.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
+from holdfast.office.shops.actions import SHOP_COLLECTION_ADDED, SHOP_COLLECTION_ENDED
 from ledger.ids import ShopId
 from ledger.references import MAX_PREFIX_LENGTH, comparable, is_prefix
 from workers.shops import collection_store as store
@@ -125,7 +126,7 @@ class AddCollection(_CollectionCommand):
             store.change_grace(connection, self.shop, grace=timedelta(days=self.grace_days))
             added["grace_days"] = self.grace_days
         if added:
-            context.record("shop_collection_added", self.shop, added)
+            context.record(SHOP_COLLECTION_ADDED, self.shop, added)
 
     def _add_prefix(self, connection: Connection, prefix: str) -> bool:
         known = store.find_prefix(connection, prefix)
@@ -195,7 +196,7 @@ class EndCollection(_CollectionCommand):
             if not store.has_prefix_or_account(connection, self.shop):
                 refuse_second_with_neither(connection, self.shop)
                 store.mark_unidentified(connection, self.shop)
-            context.record("shop_collection_ended", self.shop, ended)
+            context.record(SHOP_COLLECTION_ENDED, self.shop, ended)
         return describe_ownership(connection, self.shop)
 
     def _end_prefix(self, connection: Connection, prefix: str) -> dict[str, object] | None:

@@ -16,7 +16,8 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
-from holdfast.office.shops.keys.stops import stop_of_keys
+from holdfast.office.shops.actions import BANK_ADDED, SHOP_API_KEY_ADDED
+from holdfast.office.shops.keys.stops import KEY_ADDED, stop_of_keys
 from holdfast.office.shops.keys.store import end_sender_key
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
 from infra.keys.senders import SenderKind, TooManyKeys, add_sender_key, list_sender_keys
@@ -119,7 +120,7 @@ def _register(context: Context, command: _AddKey | AddShopApiKey, scopes: list[s
         raise CommandFailed(str(error)) from error
     key = {"key_id": key_id, "scheme": scheme.value, "scopes": scopes}
     validity = {"not_before": command.not_before, "not_after": command.not_after}
-    context.record("shop_api_key_added" if is_bearer else f"{kind}_key_added", sender_id, {**key, **validity})
+    context.record(SHOP_API_KEY_ADDED if is_bearer else KEY_ADDED[kind], sender_id, {**key, **validity})
     what = "API key" if is_bearer else "key"
     return Result({kind: sender_id, **key}, f"{kind} {sender_id} has the {what} {key_id}")
 
@@ -244,7 +245,7 @@ class AddBankKey(_AddKey, _OfBank):
 
     def execute(self, context: Context) -> Result:
         if ensure_bank(context.connection, self.bank):
-            context.record("bank_added", self.bank)
+            context.record(BANK_ADDED, self.bank)
         return _register(context, self, [])
 
 

@@ -16,6 +16,15 @@ from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import common_currency, money
 from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.platform_balance import find_cost_limits
+from holdfast.office.shops.actions import (
+    SHOP_ADDED,
+    SHOP_CREDIT_LIMIT_CHANGED,
+    SHOP_EXPOSURE_CHANGED,
+    SHOP_REFUND_ADVANCE_CHANGED,
+    SHOP_RETURN_LIMIT_CHANGED,
+    SHOP_TERMS_CHANGED,
+    SHOP_TOLERANCE_CHANGED,
+)
 from holdfast.office.shops.collection.commands import (
     AccountOption,
     AddCollection,
@@ -342,11 +351,11 @@ class SetTerms(EndsStop):
                 raise CommandFailed(
                     f"shop {self.shop} was just registered by another operator; check its terms and try again"
                 )
-            context.record("shop_added", self.shop, {"after": terms.reported(), "before": None})
+            context.record(SHOP_ADDED, self.shop, {"after": terms.reported(), "before": None})
         elif before != terms:
             store.change_terms(context.connection, self.shop, terms)
             context.record(
-                "shop_terms_changed", self.shop, {"after": terms.reported(), "before": before.reported()}
+                SHOP_TERMS_CHANGED, self.shop, {"after": terms.reported(), "before": before.reported()}
             )
         return terms
 
@@ -357,7 +366,7 @@ class SetTerms(EndsStop):
         if before != limit_minor:
             store.write_exposure_limit(connection, self.shop, currency, limit_minor)
             details = {"currency": currency, "before": before, "after": limit_minor}
-            context.record("shop_exposure_changed", self.shop, details)
+            context.record(SHOP_EXPOSURE_CHANGED, self.shop, details)
         if before is None:
             # Earlier releases without a credit count against the first limit.
             mark_unbacked(connection, self.shop, currency)
@@ -369,7 +378,7 @@ class SetTerms(EndsStop):
         if before != tolerance_minor:
             store.write_tolerance(connection, self.shop, currency, tolerance_minor)
             details = {"currency": currency, "before": before, "after": tolerance_minor}
-            context.record("shop_tolerance_changed", self.shop, details)
+            context.record(SHOP_TOLERANCE_CHANGED, self.shop, details)
 
     def _write_cost_limits(self, context: Context) -> None:
         if self.refund_advance is None and self.credit_limit is None:
@@ -384,8 +393,8 @@ class SetTerms(EndsStop):
         if after != before:
             store.write_cost_limits(connection, self.shop, currency, after)
         for action, old, new in (
-            ("shop_refund_advance_changed", before.refund_advance_minor, after.refund_advance_minor),
-            ("shop_credit_limit_changed", before.credit_limit_minor, after.credit_limit_minor),
+            (SHOP_REFUND_ADVANCE_CHANGED, before.refund_advance_minor, after.refund_advance_minor),
+            (SHOP_CREDIT_LIMIT_CHANGED, before.credit_limit_minor, after.credit_limit_minor),
         ):
             if old != new:
                 context.record(action, self.shop, {"currency": currency, "before": old, "after": new})
@@ -398,7 +407,7 @@ class SetTerms(EndsStop):
         if after != before:
             store.write_return_limit(context.connection, self.shop, currency, after)
             details = {"currency": currency, "before": before, "after": after}
-            context.record("shop_return_limit_changed", self.shop, details)
+            context.record(SHOP_RETURN_LIMIT_CHANGED, self.shop, details)
         if self.return_after_days and not any((limits | {currency: after}).values()):
             raise CommandFailed(
                 "--return-after-days returns nothing without a daily limit: add --return-limit '200.00 EUR'"

@@ -6,19 +6,29 @@ from typing import Final
 
 from accounting.actions.stops import Stop
 from accounting.actions.store import LoggedAction
+from holdfast.office.shops.actions import (
+    PASSKEY_REQUIREMENT_ENDED,
+    PASSKEYS_REQUIRED,
+    SHOP_CREDIT_LIMIT_CHANGED,
+    SHOP_EXPOSURE_CHANGED,
+    SHOP_REFUND_ADVANCE_CHANGED,
+    SHOP_RETURN_LIMIT_CHANGED,
+    SHOP_TERMS_CHANGED,
+    SHOP_TOLERANCE_CHANGED,
+    VERIFICATION_ENDED,
+    VERIFICATION_REQUIRED,
+)
 from ledger.ids import ShopId
-from workers.payout.identity.passkeys.store import ENDED, REQUIRED
 
-_TERMS_CHANGED: Final = "shop_terms_changed"
 # The options that are not in `Terms`, with the actions that record them.
 _OWN_ACTIONS: Final = {
-    "exposure": ("shop_exposure_changed",),
-    "tolerance": ("shop_tolerance_changed",),
-    "refund_advance": ("shop_refund_advance_changed",),
-    "credit_limit": ("shop_credit_limit_changed",),
-    "return_limit": ("shop_return_limit_changed",),
-    "verification": ("verification_required", "verification_ended"),
-    "require_passkey": (REQUIRED, ENDED),
+    "exposure": (SHOP_EXPOSURE_CHANGED,),
+    "tolerance": (SHOP_TOLERANCE_CHANGED,),
+    "refund_advance": (SHOP_REFUND_ADVANCE_CHANGED,),
+    "credit_limit": (SHOP_CREDIT_LIMIT_CHANGED,),
+    "return_limit": (SHOP_RETURN_LIMIT_CHANGED,),
+    "verification": (VERIFICATION_REQUIRED, VERIFICATION_ENDED),
+    "require_passkey": (PASSKEYS_REQUIRED, PASSKEY_REQUIREMENT_ENDED),
 }
 
 
@@ -30,7 +40,7 @@ class _TermsStop(Stop):
         return [action for action in super().select(actions) if self._changes_an_option(action)]
 
     def _changes_an_option(self, action: LoggedAction) -> bool:
-        if action.action != _TERMS_CHANGED:
+        if action.action != SHOP_TERMS_CHANGED.name:
             return True
         before = action.details["before"]
         after = action.details["after"]
@@ -39,7 +49,7 @@ class _TermsStop(Stop):
 
 def stop_of_terms(shop_id: ShopId, options: Collection[str], currency: str) -> Stop:
     """Return the terms that a command sets, given the names of its options."""
-    actions = {_TERMS_CHANGED: "changed one of these terms"}
+    actions = {SHOP_TERMS_CHANGED: "changed one of these terms"}
     for option in options:
         actions |= dict.fromkeys(_OWN_ACTIONS.get(option, ()), f"changed --{option.replace('_', '-')}")
     return _TermsStop(shop_id, actions, currency=currency, options=options)

@@ -4,6 +4,7 @@ from enum import StrEnum
 
 from accounting.actions.context import Context
 from holdfast.office.payouts.pause_commands import submit_waiting
+from holdfast.office.shops.actions import VERIFICATION_ENDED, VERIFICATION_REQUIRED
 from ledger.ids import ShopId
 from workers.payout.identity.verification.handlers import lock_verdicts
 from workers.payout.identity.verification.store import count_unverified
@@ -26,12 +27,12 @@ def set_requirement(
         if was_required:
             store.write_verification_since(context.connection, shop_id, None)
             submit_waiting(context.work, shop_id)
-            context.record("verification_ended", shop_id)
+            context.record(VERIFICATION_ENDED, shop_id)
         return {"verification": requirement}, "verification off"
     # Counted before the lock, which holds up every shop's payouts.
     stopped, sellers = count_unverified(context.connection, shop_id)
     if not was_required:
         store.write_verification_since(context.connection, shop_id, lock_verdicts(context.work))
-        context.record("verification_required", shop_id, {"sellers_stopped": stopped, "sellers": sellers})
+        context.record(VERIFICATION_REQUIRED, shop_id, {"sellers_stopped": stopped, "sellers": sellers})
     text = f"verification required (stops {stopped} of {sellers} sellers)"
     return {"verification": requirement, "sellers_stopped": stopped}, text

@@ -7,12 +7,12 @@ from holdfast.approvals.changes import find_changes, find_new_warnings
 
 
 def action(subject="acme", **details):
-    return {"action": "booked", "subject": subject, "details": details}
+    return {"action": "line_booked", "subject": subject, "details": details}
 
 
 def test_action_that_was_not_shown_is_a_change():
     changes = find_changes([action("l-1")], [action("l-1"), action("l-2", amount=5_00, currency="EUR")])
-    assert list(changes) == ["it would now also do this: booked l-2: amount=5.00 EUR currency=EUR"]
+    assert list(changes) == ["it would now also do this: line_booked l-2: amount=5.00 EUR currency=EUR"]
 
 
 def test_shown_action_allows_only_one_execution():
@@ -44,7 +44,9 @@ def test_values_are_compared_as_they_are_stored():
 def test_setting_that_was_shown_as_unchanged_may_not_be_changed():
     shown = action(before={"days": 7, "hours": 1}, after={"days": 7, "hours": 2})
     executed = action(before={"days": 30, "hours": 1}, after={"days": 7, "hours": 2})
-    assert list(find_changes([shown], [executed])) == ["booked acme: days was unchanged, and is now 30 -> 7"]
+    assert list(find_changes([shown], [executed])) == [
+        "line_booked acme: days was unchanged, and is now 30 -> 7"
+    ]
 
 
 def test_only_a_warning_that_was_not_shown_is_new():

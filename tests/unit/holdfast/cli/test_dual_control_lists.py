@@ -44,7 +44,7 @@ def test_audit_lists_every_dual_control_command(name):
 
 def test_audit_and_command_policy_agree_on_proposing_actions_of_two_step_commands():
     for name, (maker_action, _) in audit.TWO_CALLS.items():
-        assert all_commands()[name].policy.second_call.maker_action == maker_action
+        assert all_commands()[name].policy.second_call.maker_action.name == maker_action
 
 
 def test_every_dual_control_command_has_a_button_label():

@@ -1,0 +1,74 @@
+"""The kinds of operator actions on refunds and disputes."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from accounting.actions.kinds import ActionKind, Details, SubjectKind
+from accounting.amounts import money
+from holdfast.office.payouts.actions import VERDICTS
+from workers.escrow.disputes.operator_decisions import ACTIONS
+
+
+def _describe_decision(_subject: str, details: Details) -> Details:
+    """Say who gets what by a refund or a resolution. Earlier releases recorded only its parts."""
+    if "currency" not in details:
+        return details
+    currency = details["currency"]
+
+    def listed(amounts_minor: Mapping[str, int], between: str) -> list[str]:
+        return [
+            f"{name}{between}{money(amount_minor, currency)}" for name, amount_minor in amounts_minor.items()
+        ]
+
+    refund_minor = sum(details["parts"].values())
+    refund = f"Refund {money(refund_minor, currency) if refund_minor else 'nothing'} to the buyer"
+    described = {
+        "outcome": "; ".join([refund, *listed(details.get("kept", {}), " keeps ")]),
+        "order": details.get("order"),
+        "taken_from": ", ".join(listed(details["parts"], ": ")),
+        "commission_returned": ", ".join(listed(details.get("named_fees", {}), ": ")),
+    }
+    if "earlier_refunds" in details:
+        described["earlier_refunds"] = ", ".join(listed(details["earlier_refunds"], ": ")) or "none"
+    if "provider_total" in details:
+        described["paid_by"] = "the shop, at the card provider"
+    return {name: text for name, text in described.items() if text}
+
+
+REFUND_REQUESTED: Final = ActionKind(
+    ACTIONS["refund"],
+    SubjectKind.REFUND,
+    "refund requested",
+    internal_ids=("refund_key",),
+    describe=_describe_decision,
+)
+DISPUTE_RESOLVED: Final = ActionKind(
+    ACTIONS["dispute"],
+    SubjectKind.REFUND,
+    "dispute resolved",
+    internal_ids=("refund_key",),
+    describe=_describe_decision,
+)
+REFUND_ENDED: Final = ActionKind(
+    "refund_ended", SubjectKind.REFUND, "refund resolved", amounts=("amount",), meanings=VERDICTS
+)
+REFUND_RETRIED: Final = ActionKind(
+    "refund_retried", SubjectKind.ORDER, "refund retried", amounts=("amount",), internal_ids=("refund_key",)
+)
+REFUND_SETTLED_BY_HAND: Final = ActionKind(
+    "refund_settled_by_hand",
+    SubjectKind.ORDER,
+    "refund settled by hand",
+    amounts=("amount",),
+    internal_ids=("refund_key",),
+)
+REFUND_CANCELLED: Final = ActionKind(
+    "refund_cancelled",
+    SubjectKind.ORDER,
+    "refund cancelled",
+    amounts=("amount", "parts"),
+    internal_ids=("refund_key",),
+)
+REFUND_DISMISSED: Final = ActionKind(
+    "refund_dismissed", SubjectKind.ORDER, "refund dismissed", internal_ids=("refund_key",)
+)
