@@ -428,6 +428,7 @@ BEGIN
     NEW.release_at := greatest(
         NEW.postponed_until,
         OLD.period_started_at,
+        OLD.renewed_at,
         OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
     ) + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
     RETURN NEW;
@@ -724,6 +725,25 @@ CREATE FUNCTION public.remove_operator(whom text, because text) RETURNS boolean
             RETURN FOUND;
         END $$;
 
+CREATE FUNCTION public.renew_period() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    starts_at timestamptz := pg_catalog.clock_timestamp();
+    ends_at timestamptz := starts_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
+BEGIN
+    IF coalesce(OLD.released_at, NEW.released_at) IS NOT NULL THEN
+        RAISE EXCEPTION 'a released hold gets no new period' USING ERRCODE = 'restrict_violation';
+    END IF;
+    NEW.renewed_at := OLD.renewed_at;
+    IF ends_at > OLD.release_at AND (OLD.requires_delivery IS NOT TRUE OR OLD.delivered_at IS NOT NULL) THEN
+        NEW.renewed_at := starts_at;
+        NEW.release_at := ends_at;
+    END IF;
+    RETURN NEW;
+END
+$$;
+
 CREATE FUNCTION public.safeguard_key(image jsonb, key_columns text[]) RETURNS text[]
     LANGUAGE sql IMMUTABLE
     AS $$
@@ -814,7 +834,7 @@ BEGIN
     IF OLD.delivered_at IS NOT NULL OR NEW.delivered_at IS NULL THEN
         RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
     END IF;
-    NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.released_at);
+    NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.renewed_at, OLD.released_at);
     IF (OLD.postponed_until IS NOT NULL OR OLD.requires_delivery IS NOT NULL) AND OLD.released_at IS NULL THEN
         NEW.release_at := greatest(NEW.delivered_at, OLD.period_started_at)
             + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
@@ -1878,6 +1898,7 @@ CREATE TABLE public.disputes (
     awaits_line_since timestamp with time zone,
     checked_at timestamp with time zone,
     awaits_sellers boolean,
+    new_period boolean,
     CONSTRAINT disputes_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
     CONSTRAINT disputes_resolution_check CHECK (((resolved_at IS NULL) = (resolution_hash IS NULL))),
     CONSTRAINT disputes_resolved_at_check CHECK (((state = 'resolved'::text) = (resolved_at IS NOT NULL))),
@@ -1957,6 +1978,7 @@ CREATE TABLE public.holds (
     postponed_by uuid[],
     requires_delivery boolean,
     missed_deadline timestamp with time zone,
+    renewed_at timestamp with time zone,
     CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
     CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
@@ -1969,7 +1991,7 @@ CASE
 END),
     CONSTRAINT holds_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
     CONSTRAINT holds_refunded_check CHECK (((refunded_minor >= 0) AND (refunded_minor <= amount_minor))),
-    CONSTRAINT holds_release_at_check CHECK ((release_at = (GREATEST(period_started_at,
+    CONSTRAINT holds_release_at_check CHECK ((release_at = (GREATEST(period_started_at, renewed_at,
 CASE
     WHEN (((postponed_until IS NOT NULL) OR (requires_delivery IS NOT NULL)) AND (delivered_at < COALESCE(released_at, 'infinity'::timestamp with time zone))) THEN delivered_at
     ELSE LEAST(delivered_at, GREATEST(postponed_until, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision))))
@@ -4704,6 +4726,8 @@ CREATE TRIGGER holds_delivered BEFORE UPDATE OF delivered_at ON public.holds FOR
 CREATE TRIGGER holds_funded BEFORE UPDATE OF period_started_at, released_at ON public.holds FOR EACH ROW WHEN (old.starts_at_funding) EXECUTE FUNCTION public.follow_funding();
 
 CREATE TRIGGER holds_postponed BEFORE UPDATE OF postponed_until ON public.holds FOR EACH ROW EXECUTE FUNCTION public.move_deadline();
+
+CREATE TRIGGER holds_renewed BEFORE UPDATE OF renewed_at ON public.holds FOR EACH ROW EXECUTE FUNCTION public.renew_period();
 
 CREATE TRIGGER operators_logged AFTER INSERT OR DELETE OR UPDATE ON public.operators FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{operator_id}', '{}');
 

@@ -127,13 +127,13 @@ def hold_scheduled_id(hold_id: UUID) -> UUID:
     return derive_id("hold_scheduled", hold_id)
 
 
-def period_started_id(hold_id: UUID, funded_at: datetime) -> UUID:
+def period_started_id(hold_id: UUID, started_at: datetime) -> UUID:
     """
-    Compute the id of the `hold.scheduled` that reports a period from this funding.
+    Compute the id of the `hold.scheduled` that reports a period from this funding or renewal.
 
     A credit that is booked again after a restore starts a later period, whose event must not be a duplicate.
     """
-    return derive_id(f"hold_scheduled:{_microseconds(funded_at)}", hold_id)
+    return derive_id(f"hold_scheduled:{_microseconds(started_at)}", hold_id)
 
 
 def delivery_overdue_id(hold_id: UUID, deadline: datetime) -> UUID:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Annotated, ClassVar, Self
 
 from annotated_types import Len
-from pydantic import BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
@@ -63,7 +63,18 @@ class DisputeOpened(EventData):
         return self
 
 
+def _omit_false(flag: bool | None) -> bool | None:  # noqa: FBT001 - a validator's argument
+    """False means the same as an omitted flag, so both have the same content hash."""
+    return flag or None
+
+
 class DisputeResolved(EventData):
+    """
+    With `new_period`, each disputed hold that keeps money gets a full protection period from now.
+
+    Use it when the real delivery follows a wrong report. `hold.scheduled` has the new `release_at`.
+    """
+
     TYPE: ClassVar[str] = "dispute.resolved"
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "dispute_id"
@@ -80,6 +91,7 @@ class DisputeResolved(EventData):
 
     dispute_id: ExternalId
     refunds: Annotated[tuple[RefundPart, ...], Len(0, MAX_SPLITS), JsonArray]
+    new_period: Annotated[bool | None, BeforeValidator(given), AfterValidator(_omit_false)] = None
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:

@@ -12,7 +12,7 @@ from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class OrderDelivered(EventData):
-    """The buyer has received the goods of `seller_ids`, by default of all sellers."""
+    """The buyer has received all the goods of `seller_ids`, by default of all sellers."""
 
     TYPE: ClassVar[str] = "order.delivered"
     SCOPE: ClassVar[str | None] = "orders"

@@ -614,10 +614,11 @@ class CreditRejected(OutgoingData):
 
 
 class HoldScheduled(OutgoingData):
-    """The answer to a delivery, one per hold; or a hold's period has started with its order's funding.
+    """The answer to a delivery, one per hold; or a hold's period has started for another reason.
 
-    After a funding, it answers no request, and `event_id` is its own id. A transfer order's hold can get
-    several of these events, because a later funding starts its period again; the latest `release_at` applies.
+    That is its order's funding, or a decision that gives it a new period, such as a resolution with
+    `new_period`. It then answers no request, and `event_id` is its own id. So a hold can get several of these
+    events; the latest `release_at` applies.
     If operators have recorded the delivery, `event_id` names no event of the shop.
     """
 

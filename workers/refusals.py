@@ -23,8 +23,13 @@ UNKNOWN_DESTINATION = Refused(Reason.UNKNOWN_DESTINATION, "the seller has no suc
 REMOVED_DESTINATION = Refused(Reason.UNKNOWN_DESTINATION, "the destination was removed")
 
 
+def refuse_until_finalized(field: str) -> Refused:
+    """Refuse an event for a field whose version gate is closed."""
+    return Refused(Reason.INVALID_DATA, f"{field}: not accepted {_UNTIL_FINALIZED}")
+
+
 def is_gate_refusal(detail: str) -> bool:
-    """Return whether a stored rejection is that of a closed version gate, as releases up to 0.12 had."""
+    """Return whether a stored rejection is that of a closed version gate."""
     return detail.endswith(_UNTIL_FINALIZED)
 
 

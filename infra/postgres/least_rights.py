@@ -166,7 +166,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 "refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at",
                 "awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked",
                 "period_started_at", "named_minor", "named_fee_minor",
-                "postponed_until", "postponed_by", "missed_deadline",
+                "postponed_until", "postponed_by", "missed_deadline", "renewed_at",
             )
         },
         "refunds": {"u": _REFUND_STATE},
@@ -174,7 +174,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "disputes": {
             "u": (
                 "state", "reason", "resolved_at", "resolution_hash", "awaits_line_since", "checked_at",
-                "awaits_sellers",
+                "awaits_sellers", "new_period",
             )
         },
         "card_notices": {"u": ("key_id", "received_at", "order_id", "applied_at")},

@@ -170,7 +170,9 @@ def test_dispute_delayed_by_a_caddy_outage_still_freezes_the_money(live_shop):
     ordered = shop.call("POST", "/orders", cart)
     world.book(15_000, text=[ordered["payment_reference"]])
     for seller in ("C", "D"):
-        shop.call_until_accepted("PUT", f"/orders/o-2/deliveries/{seller}", {"confirmed_by": "carrier"})
+        shop.call_until_accepted(
+            "PUT", f"/orders/o-2/deliveries/{seller}", {"confirmed_by": "carrier", "is_last_parcel": True}
+        )
     release_at = datetime.fromisoformat(
         machine.sql("SELECT release_at FROM holds WHERE seller_id = 'C'").strip()
     )
@@ -211,7 +213,9 @@ def lose_a_dispute(shop):
 
     wait_until_it_ships(["A", "B"])
     for seller in ("A", "B"):
-        shop.call_until_accepted("PUT", f"/orders/o-1/deliveries/{seller}", {"confirmed_by": "carrier"})
+        shop.call_until_accepted(
+            "PUT", f"/orders/o-1/deliveries/{seller}", {"confirmed_by": "carrier", "is_last_parcel": True}
+        )
     body, signature = Stripe("charge.dispute.closed", "lost", 4_000).signed("pi_1")
     shop.call("POST", "/webhooks/stripe", body, header=f"Stripe-Signature: {signature}")
     shop.call("PUT", "/orders/o-1/cases/pi_1-1", {"B": 4_000})

@@ -186,10 +186,17 @@ def dispute_opened(
 
 
 def dispute_resolved(
-    shop: str, dispute_id: str, refunds: dict[str, int] | None = None, **event: Any
+    shop: str,
+    dispute_id: str,
+    refunds: dict[str, int] | None = None,
+    *,
+    new_period: bool | None = None,
+    **event: Any,
 ) -> InboundEvent:
     """Build the shop's resolution; `refunds`, as {seller: amount}, go back to the buyer."""
     data = {"dispute_id": dispute_id, "refunds": _parts(refunds or {})}
+    if new_period is not None:
+        data["new_period"] = new_period
     return an_event(f"/shops/{shop}", "dispute.resolved", data, **event)
 
 

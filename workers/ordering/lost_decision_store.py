@@ -39,6 +39,8 @@ class OperatorDecision:
     subject_id: str
     currency: str
     parts: tuple[DecidedPart, ...]
+    # A resolution has asked for a full new period.
+    new_period: bool = False
 
     @property
     def order(self) -> OrderKey:

@@ -292,6 +292,7 @@ def _read_decision(action: str, subject: str, details: Mapping[str, Any] | None)
         subject_id=subject_id,
         currency=details["currency"],
         parts=list_parts(details["parts"], details.get("named_fees", {})),
+        new_period=details.get("new_period", False),
     )
 
 

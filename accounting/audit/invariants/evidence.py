@@ -150,7 +150,7 @@ _SUBJECTS: Final = (
         ("hold.scheduled",),
         "hold_id",
         f"LEFT JOIN holds AS r ON r.hold_id = {_HOLD_ID}",
-        """coalesce(r.delivered_at, r.period_started_at) IS NOT NULL
+        """coalesce(r.delivered_at, r.period_started_at, r.renewed_at) IS NOT NULL
            AND (r.starts_at_funding IS NULL
                 OR r.release_at >= CAST(e.data ->> 'release_at' AS timestamptz))""",
     ),

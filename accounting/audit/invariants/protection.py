@@ -7,10 +7,7 @@ from accounting.derived_ids import derived_id, posting_of
 from ledger.postings import PostingKind
 
 _SCHEDULED: Final = derived_id("'hold_scheduled'", "h.hold_id")
-_STARTED: Final = derived_id(
-    "'hold_scheduled' || chr(58) || CAST(extract(epoch FROM h.period_started_at) * 1000000 AS bigint)",
-    "h.hold_id",
-)
+_UNFROZEN: Final = derived_id("'hold_unfrozen' || chr(58) || f.hold_id", "f.dispute_key")
 
 
 def deadline_sql(h: str) -> str:
@@ -21,11 +18,26 @@ def deadline_sql(h: str) -> str:
 
 def latest_end_sql(h: str) -> str:
     """SQL for a hold's `release_at` as long as it is not delivered."""
-    return f"""(greatest({h}.period_started_at, {deadline_sql(h)})
+    return f"""(greatest({h}.period_started_at, {h}.renewed_at, {deadline_sql(h)})
         + make_interval(secs => {h}.protection_days * {h}.day_seconds))"""
 
 
 _PERIOD: Final = "make_interval(secs => h.protection_days * h.day_seconds)"
+
+
+def _start_was_reported_sql(start: str) -> str:
+    """SQL for whether an event gives the end of the period that the hold `h` began at `start`."""
+    label = f"'hold_scheduled' || chr(58) || CAST(extract(epoch FROM {start}) * 1000000 AS bigint)"
+    return f"""coalesce((
+        SELECT CAST(e.data ->> 'release_at' AS timestamptz) = {start} + {_PERIOD}
+        FROM events AS e WHERE e.event_id = {derived_id(label, "h.hold_id")}), false)"""
+
+
+# For a renewed hold `h`: the resolution of one of its disputes has asked for that.
+_RENEWAL_WAS_REQUESTED: Final = """EXISTS (
+    SELECT FROM dispute_holds AS f JOIN disputes AS d USING (dispute_key)
+    WHERE f.hold_id = h.hold_id AND d.new_period
+)"""
 
 # For a postponed hold `h`: its event gives this deadline, and has the shop's request or operators behind it.
 _POSTPONEMENT_WAS_REPORTED: Final = f"""EXISTS (
@@ -53,25 +65,26 @@ _DELIVERY_WAS_REPORTED: Final = """CASE
           AND details -> 'sellers' @> to_jsonb(h.seller_id)) END"""
 
 # The evidence of a delivery is its answer, which is in the hash chain, and its report.
-# That of a start at funding is its event. Either may come after the other, and then has the later date.
+# That of a start at funding, or of a renewal, is its event. Whichever comes last has the latest date.
 _PROTECTION_PERIOD_IS_EXACT = f"""
     SELECT h.hold_id::text AS example,
            NOT (h.protection_days BETWEEN 3 AND 7
                 AND h.protection_days = p.protection_days
                 AND h.day_seconds = d.protection_day_seconds
-                AND h.release_at = {_PERIOD} + greatest(h.period_started_at, CASE
+                AND h.release_at = {_PERIOD} + greatest(h.period_started_at, h.renewed_at, CASE
                     WHEN (h.postponed_until IS NOT NULL OR h.requires_delivery IS NOT NULL)
                          AND h.delivered_at < coalesce(h.released_at, 'infinity')
                     THEN h.delivered_at
                     ELSE least(h.delivered_at, {deadline_sql("h")}) END)
                 AND CASE WHEN h.postponed_until IS NULL THEN true ELSE {_POSTPONEMENT_WAS_REPORTED} END
-                AND CASE WHEN h.period_started_at IS NULL THEN true ELSE coalesce((
-                    SELECT h.starts_at_funding
-                           AND CAST(e.data ->> 'release_at' AS timestamptz) = h.period_started_at + {_PERIOD}
-                    FROM events AS e WHERE e.event_id = {_STARTED}), false) END
+                AND CASE WHEN h.period_started_at IS NULL THEN true
+                    ELSE h.starts_at_funding IS TRUE AND {_start_was_reported_sql("h.period_started_at")} END
+                AND CASE WHEN h.renewed_at IS NULL THEN true
+                    ELSE {_RENEWAL_WAS_REQUESTED} AND {_start_was_reported_sql("h.renewed_at")} END
                 AND CASE WHEN h.delivered_at IS NULL THEN true ELSE h.delivered_at >= h.held_at AND coalesce((
                     SELECT CAST(e.data ->> 'release_at' AS timestamptz) BETWEEN h.release_at
-                               - coalesce(h.period_started_at - h.held_at, interval '0') AND h.release_at
+                               - (greatest(h.period_started_at, h.renewed_at, h.held_at) - h.held_at)
+                               AND h.release_at
                            AND {_DELIVERY_WAS_REPORTED}
                     FROM events AS e WHERE e.event_id = {_SCHEDULED}), false) END) AS broken
     FROM holds AS h
@@ -122,6 +135,11 @@ _NO_HOLD_RELEASED_EARLY = f"""
     FROM holds AS h
     LEFT JOIN postings AS p ON p.cause_id = h.hold_id AND p.kind = '{PostingKind.RELEASED}'
     WHERE h.state = 'released'
+    UNION ALL
+    -- What a resolution with a new period has unfrozen.
+    SELECT h.hold_id::text, h.released_at < d.resolved_at + {_PERIOD} - {OVERLAP}
+    FROM disputes AS d JOIN dispute_holds AS f USING (dispute_key) JOIN holds AS h USING (hold_id)
+    WHERE d.new_period AND h.state = 'released' AND EXISTS (SELECT FROM events WHERE event_id = {_UNFROZEN})
 """
 
 # The evidence is the credit's posting, because a later reversal clears the payment's funded mark. The shop's

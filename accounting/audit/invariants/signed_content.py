@@ -207,7 +207,9 @@ _OPENING: Final = _content_hash(
     _text("reason", "d.complaint") + _if_given(_number("seller_ids", "listed.sellers")),
 )
 _RESOLUTION: Final = _content_hash(
-    "dispute.resolved", _text("dispute_id", "d.dispute_id"), _number("refunds", "listed.refunds")
+    "dispute.resolved",
+    _text("dispute_id", "d.dispute_id"),
+    _number("refunds", "listed.refunds") + _if_given(_number("new_period", "d.new_period")),
 )
 # A dispute's shares name the sellers of its opening. Once it is lost, they and its refund add up to its
 # resolution.
@@ -256,13 +258,10 @@ _REQUEST: Final = _content_hash(
     _text("order_id", "r.order_id"),
     _number("refunds", "listed.refunds"),
 )
-_NAMED_RESOLUTION: Final = _content_hash(
-    "dispute.resolved", _text("dispute_id", "r.refund_id"), _number("refunds", "listed.refunds")
-)
 # A card dispute's resolution may ask for more than it refunds, so its shares are hashed instead.
 _NAMED_FEES_WERE_SIGNED: Final = f"""
     SELECT 'refund ' || r.shop_id || '/' || r.refund_id AS example,
-           r.content_hash <> CASE r.origin WHEN 'refund' THEN {_REQUEST} ELSE {_NAMED_RESOLUTION} END
+           r.content_hash IS DISTINCT FROM CASE r.origin WHEN 'refund' THEN {_REQUEST} ELSE {_RESOLUTION} END
            AS broken
     FROM refunds AS r
     JOIN (
@@ -272,6 +271,7 @@ _NAMED_FEES_WERE_SIGNED: Final = f"""
                    || '}}', ',' ORDER BY place) || ']' AS refunds
         FROM refund_parts WHERE place IS NOT NULL GROUP BY refund_key
     ) AS listed USING (refund_key)
+    LEFT JOIN disputes AS d ON (d.shop_id, d.dispute_id) = (r.shop_id, r.refund_id)
     WHERE r.origin = 'refund' OR NOT EXISTS (
         SELECT FROM losses AS l
         WHERE (l.shop_id, l.order_id, l.loss_id) = (r.shop_id, r.order_id, r.refund_id)

@@ -55,7 +55,7 @@ _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
     | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
-    | {"requires_delivery", "missed_deadline"}
+    | {"requires_delivery", "missed_deadline", "renewed_at"}
     | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case", "has_deduction"}
     | {"awaits_sellers"}
 )
@@ -71,7 +71,7 @@ _HOLDS: Final = """
            named_minor, named_fee_minor,
            taken_back_minor, fee_minor, currency, protection_days, held_at, release_at, released_at,
            rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days, starts_at_funding,
-           period_started_at, postponed_until, postponed_by, requires_delivery, missed_deadline
+           period_started_at, postponed_until, postponed_by, requires_delivery, missed_deadline, renewed_at
     FROM holds WHERE payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY seller_id
 """
 # Each change of a hold's deadline for its delivery. An answer also lists holds that it did not change.
@@ -366,14 +366,16 @@ def _causes(states: dict[str, list[Row]]) -> list[UUID]:
 
 
 def _scheduled_ids(states: dict[str, list[Row]]) -> list[UUID]:
-    """Return the ids that `hold.scheduled` may have: after a delivery, and after each funding."""
+    """Return the ids that `hold.scheduled` may have: after a delivery, each funding and the last renewal."""
     credited = [row["received_at"] for row in states["bank_credits"]]
-    return [hold_scheduled_id(row["hold_id"]) for row in states["holds"]] + [
-        period_started_id(row["hold_id"], funded_at)
-        for row in states["holds"]
-        if "period_started_at" in row
-        for funded_at in {row["period_started_at"], *credited}
-    ]
+    event_ids = []
+    for row in states["holds"]:
+        event_ids.append(hold_scheduled_id(row["hold_id"]))
+        starts = {row["period_started_at"], *credited} if "period_started_at" in row else set()
+        if "renewed_at" in row:
+            starts.add(row["renewed_at"])
+        event_ids += [period_started_id(row["hold_id"], started_at) for started_at in starts]
+    return event_ids
 
 
 def _surplus_ids(states: dict[str, list[Row]]) -> list[UUID]:

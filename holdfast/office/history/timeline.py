@@ -331,7 +331,12 @@ class History:
                 return f"{money(amount_minor, currency)}, at the earliest"
             case (
                 "holds",
-                "delivered_at" | "missed_deadline" | "period_started_at" | "release_at" | "rearmed_at",
+                "delivered_at"
+                | "missed_deadline"
+                | "period_started_at"
+                | "renewed_at"
+                | "release_at"
+                | "rearmed_at",
             ):
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
                 amount_minor += self._deducted_since(row["seller_id"], row[column])
@@ -567,6 +572,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("missed_deadline", "delivery by {seller_id} overdue"),
         ("delivered_at", "delivered by {seller_id}"),
         ("period_started_at", "protection period started for {seller_id}"),
+        ("renewed_at", "new protection period for {seller_id}"),
         ("release_at", "due for {seller_id}"),
         ("released_at", "released to {seller_id}"),
         ("rearmed_at", "release timer reset for {seller_id}"),

@@ -28,6 +28,8 @@ def _describe_decision(_subject: str, details: Details) -> Details:
         "taken_from": ", ".join(listed(details["parts"], ": ")),
         "commission_returned": ", ".join(listed(details.get("named_fees", {}), ": ")),
     }
+    if details.get("new_period"):
+        described["protection_period"] = "starts again, in full"
     if "earlier_refunds" in details:
         described["earlier_refunds"] = ", ".join(listed(details["earlier_refunds"], ": ")) or "none"
     if "provider_total" in details:

@@ -28,6 +28,7 @@ from holdfast.office.orders.shop_decisions import (
 from holdfast.office.refunds import decision_store as operator_store
 from holdfast.office.refunds.actions import DISPUTE_RESOLVED, REFUND_REQUESTED
 from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import Gate
 from ledger.cards.cases import Case
 from ledger.cards.notices import decide_cases
 from ledger.ids import OrderId, SellerId, ShopId, key_id
@@ -185,6 +186,8 @@ class _RefundingDecision(DecisionForShop):
             "currency": decision.currency,
             "kept": kept_minor,
         }
+        if decision.new_period:
+            details["new_period"] = True
         if decision.parts:
             details["earlier_refunds"] = divided.own_minor | divided.others_minor
         if decision.parts and order.is_card:
@@ -261,6 +264,13 @@ class ResolveDispute(_RefundingDecision):
         ),
     ] = None
     fees: FeesOption = None
+    new_period: Annotated[
+        bool,
+        Option(
+            "--new-period",
+            help="Start a full protection period for what the sellers keep, as after a wrong scan.",
+        ),
+    ] = False
 
     def find_currency(self, connection: Connection) -> str | None:
         opened = store.find_opening(connection, self.shop, self.dispute)
@@ -284,6 +294,8 @@ class ResolveDispute(_RefundingDecision):
                 " provider's report deducts. End it without a refund, or name its sellers with"
                 " `holdfast loss assign`"
             )
+        if self.new_period:
+            context.require_finalized(Gate.RELEASE_0_14, "do not know a resolution's new period")
         parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
         decision = OperatorDecision(
             shop_id=shop,
@@ -292,6 +304,7 @@ class ResolveDispute(_RefundingDecision):
             subject_id=dispute,
             currency=currency,
             parts=_as_parts(parts, read_fees(self.fees, currency)),
+            new_period=self.new_period,
         )
         state = "resolved" if self._decide(context, decision) else "already resolved so"
         refunded = money(sum(parts.values()), currency)
@@ -397,7 +410,9 @@ def _as_data(decision: OperatorDecision) -> RefundRequested | DisputeResolved:
     with valid_event():
         refunds = _as_refunds(decision.amounts_minor, decision.fees_minor)
         if decision.origin == "dispute":
-            return DisputeResolved(dispute_id=decision.subject_id, refunds=refunds)
+            return DisputeResolved(
+                dispute_id=decision.subject_id, refunds=refunds, new_period=decision.new_period
+            )
         return RefundRequested(refund_id=decision.subject_id, order_id=decision.order_id, refunds=refunds)
 
 

@@ -216,6 +216,8 @@ holds = Table(
     Column("requires_delivery", Boolean, nullable=True),
     # The deadline that `delivery.overdue` has reported. A postponement clears it.
     moment("missed_deadline", nullable=True),
+    # When a decision last gave it a full new period. The trigger `holds_renewed` sets it and `release_at`.
+    moment("renewed_at", nullable=True),
     CheckConstraint(
         "CASE WHEN starts_at_funding"
         " THEN funding = 'confirmed' AND (delivery_days IS NULL OR requires_delivery IS NOT NULL)"
@@ -230,7 +232,7 @@ holds = Table(
     CheckConstraint("fee_minor BETWEEN 0 AND amount_minor - refunded_minor", name="fee"),
     CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
     CheckConstraint(
-        "release_at = greatest(period_started_at,"
+        "release_at = greatest(period_started_at, renewed_at,"
         " CASE WHEN (postponed_until IS NOT NULL OR requires_delivery IS NOT NULL)"
         " AND delivered_at < coalesce(released_at, 'infinity')"
         " THEN delivered_at ELSE least(delivered_at, greatest(postponed_until,"
@@ -322,6 +324,8 @@ disputes = Table(
     moment("checked_at", nullable=True),
     # It has its line, and lacks only its sellers.
     Column("awaits_sellers", Boolean, nullable=True),
+    # True if its resolution has asked for a full new period; otherwise null.
+    Column("new_period", Boolean, nullable=True),
     CheckConstraint(is_one_of("state", DisputeState), name="state"),
     CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
     CheckConstraint("(state = 'resolved') = (resolved_at IS NOT NULL)", name="resolved_at"),

@@ -58,9 +58,9 @@ def pay(shop, order):
     shop.exchange()
 
 
-def confirm(shop, order, seller, confirmed_by):
+def confirm(shop, order, seller, confirmed_by, *, is_last_parcel=True):
     path = f"/orders/{order.id}/deliveries/{order.seller(seller)}"
-    response = shop.http.put(path, json={"confirmed_by": confirmed_by})
+    response = shop.http.put(path, json={"confirmed_by": confirmed_by, "is_last_parcel": is_last_parcel})
     shop.exchange()
     return response
 
@@ -93,6 +93,16 @@ def test_delivery_starts_the_protection_period_only_for_the_seller_who_delivered
     assert confirm(shop, order, "A", "carrier").json() == {"holdfast": "pending"}
     assert confirm(shop, order, "A", "buyer").json() == {"holdfast": "accepted"}
     go_to_day(7)
+    assert shop.balances_of(order) == (A_PAID, B_HELD)
+
+
+def test_protection_period_starts_with_the_sellers_last_parcel(shop, order, go_to_day):
+    pay(shop, order)
+    assert confirm(shop, order, "A", "carrier", is_last_parcel=False).json() == {"holdfast": "not_reported"}
+    go_to_day(10)
+    assert shop.balances_of(order) == (A_HELD, B_HELD)
+    confirm(shop, order, "A", "carrier")
+    go_to_day(17)
     assert shop.balances_of(order) == (A_PAID, B_HELD)
 
 

@@ -68,7 +68,7 @@ def test_invalid_order_request_is_refused_and_sends_nothing(http):
         ("o-1/complaints/c", {"sellers": ["C"], "reason": "broken"}, 404, "no such seller"),
         ("o-1/complaints/c", {"sellers": ["A"], "reason": 7}, 400, "reason"),
         ("o-1/complaints/c/resolution", {}, 409, "not accepted this complaint"),
-        ("o-1/deliveries/C", {"confirmed_by": "buyer"}, 404, "no such seller"),
+        ("o-1/deliveries/C", {"confirmed_by": "buyer", "is_last_parcel": True}, 404, "no such seller"),
         ("o-1/deliveries/A", {}, 400, "confirmed_by"),
         ("o-1/cases/dp_1", {"A": 1}, 409, "no webhook"),
     ]:

@@ -340,6 +340,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "refunds.0.seller_id": ID,
         "refunds.0.amount": AMOUNT,
         "refunds.0.fee": FEE,
+        "new_period": Kind(accepted=(True, False), refused=(None, "true", 1, 0, [])),
     },
     "refund.requested": {
         "refund_id": ID,

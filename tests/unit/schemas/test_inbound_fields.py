@@ -36,6 +36,7 @@ CARD = {"provider": "acme-stripe", "provider_reference": "pi_1"}
 NOT_IN_EXAMPLES = {
     *(("order.paid", field) for field in ("splits.0.fee", *CARD)),
     *((type_, "refunds.0.fee") for type_ in ("refund.requested", "dispute.resolved")),
+    ("dispute.resolved", "new_period"),
     ("withdrawal.requested", "schedule_id"),
     ("bank.credited", "other_references"),
     *((type_, "passkey_signature") for type_ in TABLE if "passkey_signature" in TABLE[type_]),

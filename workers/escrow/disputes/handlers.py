@@ -7,12 +7,14 @@ Each of them locks the hold's row first, as a release does, so each cent goes to
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
+from uuid import UUID
 
 import structlog
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE
 from ledger.ids import OrderId, SellerId, key_id
 from ledger.references import comparable
@@ -27,7 +29,6 @@ from workers.escrow.card_orders.disputes import find_named_sellers, record_openi
 from workers.escrow.card_orders.takeover import holds_to_refund
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.decisions import (
-    ProtectedHold,
     decide_dispute,
     decide_resolution,
     name_fees,
@@ -53,6 +54,7 @@ from workers.escrow.disputes.working_set import (
     rejection_of,
 )
 from workers.escrow.holds.missing_deliveries import warn_of_missing_delivery
+from workers.escrow.holds.periods import renew_periods
 from workers.escrow.holds.store import write_refunded
 from workers.escrow.postponements.handlers import await_postponements, postpone
 from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
@@ -60,7 +62,7 @@ from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.lost_decision_store import find_missing_decisions
 from workers.ordering.recovery_store import SET_ASIDE_AWAITS
 from workers.ordering.store import find_charged_back_sellers
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_until_finalized
 from workers.runtime.errors import LostRace
 from workers.runtime.intake import deduplicate_events, refuse, refuse_conflicts, refuse_keeping_key
 
@@ -335,7 +337,8 @@ def _resolve_dispute(
         holds_to_refund(work, working_set, order), hold_ids, disputed_sellers, asked
     )
     decision = (
-        _refuse_overtaken(work, event, data, dispute)
+        _refuse_before_gate(work, data)
+        or _refuse_overtaken(work, event, data, dispute)
         or _refuse_decided(work, working_set, dispute)
         or respect_lost_refunds(work, working_set, order, decision)
     )
@@ -347,11 +350,18 @@ def _resolve_dispute(
         give_back_parts(work, working_set, event, order, refund, origin="dispute", refund_id=data.dispute_id)
     record_resolution(work, order, data.dispute_id, disputed_sellers, excess, fees_minor=named_fees(data))
     store.mark_resolved(
-        work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
+        work.connection,
+        dispute.dispute_key,
+        resolution_hash=event.content_hash,
+        now=work.now,
+        new_period=data.new_period,
     )
-    unfreeze_holds(work, working_set, order, dispute.dispute_key, dispute.dispute_id)
     disputed = [hold for hold in working_set.holds_of(order) if hold.hold_id in hold_ids]
-    _emit_resolved(work, event, dispute, disputed, by_operators=working_set.by_operators)
+    kept_ids = [hold.hold_id for hold in disputed if hold.remaining_minor]
+    if data.new_period:
+        renew_periods(work, kept_ids)
+    unfreeze_holds(work, working_set, order, dispute.dispute_key, dispute.dispute_id)
+    _emit_resolved(work, event, dispute, kept_ids, by_operators=working_set.by_operators)
     return True
 
 
@@ -359,11 +369,10 @@ def _emit_resolved(
     work: UnitOfWork,
     event: InboundEvent,
     dispute: store.Dispute,
-    holds: Sequence[ProtectedHold],
+    kept_ids: Sequence[UUID],
     *,
     by_operators: bool,
 ) -> None:
-    kept_ids = [hold.hold_id for hold in holds if hold.remaining_minor]
     work.emit(
         answer_id(event),
         event.shop_id,
@@ -376,6 +385,13 @@ def _emit_resolved(
             by_operators=by_operators or None,
         ),
     )
+
+
+def _refuse_before_gate(work: UnitOfWork, data: DisputeResolved) -> Refused | None:
+    """The audit of 0.13.0 would take a renewed period for a forged one."""
+    if data.new_period and not Gate.RELEASE_0_14.is_open(work.connection):
+        return refuse_until_finalized("new_period")
+    return None
 
 
 def _refuse_decided(work: UnitOfWork, working_set: WorkingSet, dispute: store.Dispute) -> Refused | None:

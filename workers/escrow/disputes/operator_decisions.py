@@ -101,6 +101,8 @@ def repeat_command(decision: OperatorDecision) -> str:
     for option, amounts_minor in (("--part", decision.amounts_minor), ("--fee", decision.fees_minor)):
         for seller_id, amount_minor in amounts_minor.items():
             words += [option, f"{seller_id}={money(amount_minor, decision.currency)}"]
+    if decision.new_period:
+        words.append("--new-period")
     return shlex.join([*words, "--why", "lost in the restore"])
 
 

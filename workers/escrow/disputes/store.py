@@ -348,14 +348,20 @@ def insert_dispute(connection: Connection, row: NewDispute, hold_ids: Sequence[U
 
 
 def mark_resolved(
-    connection: Connection, dispute_key: UUID, *, resolution_hash: bytes, now: datetime
+    connection: Connection,
+    dispute_key: UUID,
+    *,
+    resolution_hash: bytes,
+    now: datetime,
+    new_period: bool | None = None,
 ) -> None:
     connection.execute(
         text("""
-            UPDATE disputes SET state = 'resolved', resolved_at = :now, resolution_hash = :hash
+            UPDATE disputes
+            SET state = 'resolved', resolved_at = :now, resolution_hash = :hash, new_period = :new_period
             WHERE dispute_key = :key
         """),
-        {"key": dispute_key, "hash": resolution_hash, "now": now},
+        {"key": dispute_key, "hash": resolution_hash, "now": now, "new_period": new_period},
     )
 
 
@@ -405,6 +411,12 @@ def is_resolved_as(connection: Connection, shop_id: ShopId, dispute_id: str, con
         shop_id=shop_id, dispute_id=dispute_id, state="resolved", resolution_hash=content_hash
     )
     return connection.scalar(resolved) is not None
+
+
+def has_new_period(connection: Connection, shop_id: ShopId, dispute_id: str) -> bool:
+    """Return whether a dispute's resolution has asked for a full new period."""
+    asked = select(disputes.c.new_period).filter_by(shop_id=shop_id, dispute_id=dispute_id)
+    return bool(connection.scalar(asked))
 
 
 def is_refunded_as(connection: Connection, shop_id: ShopId, refund_id: str, content_hash: bytes) -> bool:

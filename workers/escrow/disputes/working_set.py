@@ -122,9 +122,10 @@ def find_known(connection: Connection, event: InboundEvent) -> Known | None:
             known = store.find_dispute(connection, event.shop_id, id_)
             requested = {"order_id": order_id, "reason": reason}
             other_field = "seller_ids"
-        case DisputeResolved(dispute_id=id_):
+        case DisputeResolved(dispute_id=id_, new_period=new_period):
+            is_same_period = store.has_new_period(connection, event.shop_id, id_) == bool(new_period)
             # The id of the event that resolved a dispute is not stored.
-            return Known(event.envelope.id, "refunds")
+            return Known(event.envelope.id, "refunds" if is_same_period else "new_period")
         case RefundRequested(refund_id=id_, order_id=order_id):
             known = store.find_refund(connection, event.shop_id, id_)
             requested = {"order_id": order_id}

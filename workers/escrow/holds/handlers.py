@@ -22,7 +22,7 @@ from infra.observability.metrics import (
 from infra.postgres.clock import CLOCK_MAX_OFFSET_SECONDS
 from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE
 from ledger.event_ids import EventKind
-from ledger.ids import derive_ids, each_once, order_answer_ids, period_started_id
+from ledger.ids import derive_ids, each_once, order_answer_ids
 from ledger.postings import Posting, PostingKind
 from ledger.protection_period import ends_at
 from ledger.states import HoldState
@@ -33,13 +33,13 @@ from schemas.outgoing import (
     FastHoldReleased,
     FastOrderHeld,
     HoldReleased,
-    HoldScheduled,
     OrderHeld,
     encode_fast,
 )
 from workers.escrow.holds import store
 from workers.escrow.holds.decisions import Funding, NewHold, Payment, decide_holds, group_by_period
 from workers.escrow.holds.exposure_store import find_over_limit
+from workers.escrow.holds.periods import start_periods
 from workers.escrow.holds.provider_fee_store import AwaitingFee, find_awaiting_fee
 from workers.escrow.holds.provider_fees import FeesFromCommission, group_by_balance
 from workers.escrow.holds.release_conditions import (
@@ -273,7 +273,7 @@ def _book(work: UnitOfWork, done: _Released) -> None:
     _release(work, done.releases)
     store.mark_blocked(work.connection, [*done.unfunded, *done.over_limit])
     if done.newly_funded:
-        _start_periods(work, done.newly_funded)
+        start_periods(work, done.newly_funded)
     if done.early:
         _reschedule_early(work, done.early)
     if done.clock_unconfirmed:
@@ -314,24 +314,6 @@ def _defer_newly_allowed(
     ]
     store.mark_allowed(work.connection, unblocked, now=work.now)
     return [release for release in releases if release.hold.hold_id not in deferred]
-
-
-def _start_periods(work: UnitOfWork, hold_ids: Sequence[UUID]) -> None:
-    """Count the periods of locked holds from their order's funding; report and time their new end."""
-    ends: dict[UUID, datetime] = {}
-    for hold in store.start_periods(work.connection, hold_ids):
-        event_id = period_started_id(hold.hold_id, hold.period_started_at)
-        scheduled = HoldScheduled(
-            hold_id=str(hold.hold_id),
-            order_id=hold.order_id,
-            seller_id=hold.seller_id,
-            release_at=hold.release_at,
-            # With the id of `order.paid`, a client could take it for that event's answer.
-            event_id=str(event_id),
-        )
-        work.emit(event_id, hold.shop_id, scheduled)
-        ends[hold.hold_id] = hold.release_at
-    set_timers(work, ends)
 
 
 def _find_over_limit(work: UnitOfWork, holds: Sequence[Hold]) -> Collection[UUID]:

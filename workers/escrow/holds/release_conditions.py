@@ -7,6 +7,7 @@ A hold is released when all of these are true:
 2. Its protection period is over by both the database's clock and the worker's (`infra.postgres.clock`). A
    period that starts at funding counts from the order's last funding. One that starts at delivery needs that
    delivery, unless the shop has `--release-undelivered`; for a transfer, a later funding starts it again.
+   So can a decision (`periods.renew_periods`).
 3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
    met, has been processed. No replay of lost events is still behind its release time. `handlers` does the
    waiting for events, before and after it calls `decide_release`. A notice that preceded its order counts

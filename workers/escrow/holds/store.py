@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from sys import intern
-from typing import Protocol
+from typing import NamedTuple, Protocol
 from uuid import UUID
 
 from msgspec.json import Decoder
@@ -25,7 +25,7 @@ from infra.postgres.lookups import filter_sql, has_key_sql, lookup_sql
 from infra.postgres.tables import holds
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from ledger.commission import Commission
-from ledger.ids import ShopId, each_once
+from ledger.ids import OrderId, SellerId, ShopId, each_once
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
@@ -398,15 +398,22 @@ def mark_missed_deadlines(connection: Connection, hold_ids: Sequence[UUID], *, n
     )
 
 
-def start_periods(
-    connection: Connection, hold_ids: Sequence[UUID]
-) -> Sequence[Row[UUID, str, str, str, datetime, datetime]]:
+class StartedPeriod(NamedTuple):
+    hold_id: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    seller_id: SellerId
+    started_at: datetime
+    release_at: datetime
+
+
+def start_periods(connection: Connection, hold_ids: Sequence[UUID]) -> list[StartedPeriod]:
     """
-    Start the periods of locked holds at their order's funding, and return the holds.
+    Start the periods of locked holds at their order's funding.
 
     The trigger `holds_funded` takes the time from the payment. It changes nothing after a new chargeback.
     """
-    return connection.execute(
+    rows = connection.execute(
         text("""
             WITH started AS (
                 UPDATE holds SET period_started_at = period_started_at
@@ -416,7 +423,23 @@ def start_periods(
             FROM started WHERE period_started_at IS NOT NULL ORDER BY hold_id
         """),
         {"ids": uuid_array(hold_ids)},
-    ).all()
+    )
+    return [StartedPeriod(*row) for row in rows]
+
+
+def renew_periods(connection: Connection, hold_ids: Sequence[UUID]) -> list[StartedPeriod]:
+    """Start the periods of locked holds again now; return those that the trigger `holds_renewed` moved."""
+    before = find_release_times(connection, hold_ids)
+    rows = connection.execute(
+        text("""
+            -- A new period leaves the queue for the exposure limit.
+            UPDATE holds SET renewed_at = renewed_at, awaits_room = NULL
+            WHERE hold_id = ANY(CAST(:ids AS uuid[]))
+            RETURNING hold_id, shop_id, order_id, seller_id, renewed_at, release_at
+        """),
+        {"ids": uuid_array(hold_ids)},
+    )
+    return sorted(StartedPeriod(*row) for row in rows if row.release_at != before[row.hold_id])
 
 
 def write_charged_back(connection: Connection, changed: Sequence[ChargedBackHold]) -> None:

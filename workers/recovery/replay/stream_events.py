@@ -256,6 +256,8 @@ def _summarize(event: InboundEvent) -> Summary:
     ]
     if len(parts) > _MOST_PARTS:
         shown.append(f"{len(parts) - _MOST_PARTS} more sellers")
+    if values.get("new_period"):
+        shown.append("with a new period")
     return Summary(type_, event.envelope.id, ", ".join(shown), _transfer_id(event))
 
 

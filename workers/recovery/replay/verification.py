@@ -140,7 +140,7 @@ def _withheld(examined: Examined) -> list[Withheld]:
 
 def _refused_by_gate(examined: Examined) -> list[UnreproducedEvent]:
     """
-    Report a rejection that an earlier release stored because its upgrade was not finalized.
+    Report a rejection that was stored because an upgrade was not finalized.
 
     The restore may have undone `migrate --finalize`, so that the lost database had accepted the event.
     """

@@ -15,6 +15,7 @@ BEGIN
     NEW.release_at := greatest(
         NEW.postponed_until,
         OLD.period_started_at,
+        OLD.renewed_at,
         OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
     ) + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
     RETURN NEW;

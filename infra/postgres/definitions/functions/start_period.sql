@@ -7,7 +7,7 @@ BEGIN
     IF OLD.delivered_at IS NOT NULL OR NEW.delivered_at IS NULL THEN
         RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
     END IF;
-    NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.released_at);
+    NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.renewed_at, OLD.released_at);
     IF (OLD.postponed_until IS NOT NULL OR OLD.requires_delivery IS NOT NULL) AND OLD.released_at IS NULL THEN
         NEW.release_at := greatest(NEW.delivered_at, OLD.period_started_at)
             + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);

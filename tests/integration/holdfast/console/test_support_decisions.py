@@ -90,6 +90,16 @@ def test_support_proposes_a_refund_and_finance_approves(office, sam, propose, ap
     assert "Refund the buyer" not in sam.read(f"/order?shop={shop.id}&id={order['order_id']}")
 
 
+def test_resolution_can_start_a_new_period(office, sam, approve):
+    shop, order = transfer_order(office)
+    office.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["s-1"]))
+    proposal = sam.run(f"/actions/dispute-resolve?shop={shop.id}&dispute=d-1", new_period="on", why="it came")
+    assert "Protection period starts again, in full" in text_of(proposal)
+    approve(proposal)
+    renewed = "SELECT seller_id FROM holds WHERE shop_id = :shop AND renewed_at IS NOT NULL"
+    assert office.harness.value(renewed, shop=shop.id) == "s-1"
+
+
 def test_support_cannot_approve_a_refund(office, propose):
     shop, order = transfer_order(office)
     proposal = propose(shop, order, s_1="20.00")

@@ -30,7 +30,7 @@ class Restored:
         self.order = self.shop.order(100_00)
         self.shop.entry(100_00, self.order["bank_reference"])
 
-    def lose(self, origin, subject_id, amount_minor=20_00):
+    def lose(self, origin, subject_id, amount_minor=20_00, *, new_period=False):
         """Record the loss of a decision whose refund the bank has paid."""
         decision = OperatorDecision(
             shop_id=self.shop.id,
@@ -39,6 +39,7 @@ class Restored:
             subject_id=subject_id,
             currency="CNY",
             parts=list_parts({"s-1": amount_minor} if amount_minor else {}, {}),
+            new_period=new_period,
         )
         self.transfer_id = refund_key_of(self.shop.id, origin, subject_id).hex
         if amount_minor:
@@ -154,6 +155,17 @@ def test_shops_losing_resolution_loses_again(restored, refund_minor, shops_refun
     restored.repeat()
     shop.release(restored.order)
     assert shop.has("s-1") == 100_00 - refund_minor
+    assert restored.findings() == []
+
+
+def test_lost_resolution_is_repeated_with_its_new_period(restored):
+    shop = restored.shop
+    restored.harness.send_buyer_requests(dispute_opened(shop.id, restored.order, dispute_id="d-1"))
+    restored.lose("dispute", "d-1", 0, new_period=True)
+    assert "--new-period" in restored.run("dispute", "resolve", shop.id, "d-1", *BY_TWO).err
+
+    restored.repeat()
+    assert restored.harness.value("SELECT renewed_at FROM holds WHERE shop_id = :id", id=shop.id)
     assert restored.findings() == []
 
 

@@ -159,6 +159,17 @@ def test_dispute_resolution_refunds_exactly_the_commission_that_it_specifies(har
     assert_all_agree(shop)
 
 
+@pytest.mark.parametrize("by_card", [False, True])
+def test_audit_hashes_a_resolutions_new_period_with_its_fee(harness, by_card):
+    shop = new_shop(harness, by_card=by_card)
+    [order] = sell(shop, PARCEL)
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    resolution = dispute_resolved(shop.id, "d-1", {order["order_id"]: GOODS}, new_period=True)
+    harness.send_buyer_requests(resolution)
+    assert len(emitted(shop, "hold.refunded")) == 1
+    assert_all_agree(shop)
+
+
 def test_card_resolution_with_a_fee_beyond_the_remaining_hold_passes_the_audit(harness):
     shop = new_shop(harness, by_card=True)
     orders = sell(shop, PAIR, PAIR)

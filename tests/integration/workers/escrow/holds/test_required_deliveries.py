@@ -37,7 +37,13 @@ from tests.integration.workers.escrow.lifecycle_support import (
 from tests.integration.workers.escrow.rows_before_0_13 import holds_before_0_13
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
-from tests.workflow_support.events import order_delivered, order_postponed, refund_requested
+from tests.workflow_support.events import (
+    order_data,
+    order_delivered,
+    order_paid,
+    order_postponed,
+    refund_requested,
+)
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 from workers.query.records.status import find_order_statuses
 from workers.query.sellers.next_releases import find_next_releases
@@ -133,6 +139,18 @@ def test_recording_one_todo_item_pays_no_other_seller_of_the_cart(harness, clock
     harness.run()
     assert_released_after_a_period(harness, clock, shop, 6_000)
     assert available(harness, shop, "s-2") == 0
+
+
+def test_shop_keeps_the_postage_of_an_uncollected_parcel_by_reporting_a_delivery(harness, clock, shop):
+    order = order_data(splits={SELLER: 10_800})
+    order["splits"][0]["fee"] = 1_800
+    harness.send_orders(order_paid(shop, order))
+    credited_again(harness, order)
+    harness.send_buyer_requests(refund_requested(shop, order, {SELLER: (10_000, 1_000)}))
+    deliver(harness, shop, order)
+    released = only_event(passes(harness, clock, 3 * DAY), "hold.released")
+    assert released.data["fee"] == 800
+    assert available(harness, shop) == 0
 
 
 def test_partial_refund_does_not_end_the_wait(harness, clock, shop):
