@@ -30,6 +30,8 @@ class Index(TypedDict):
     """The modules that declare kinds of action."""
     pages: list[str]
     """The target of each tuple of the console's routes."""
+    todo: dict[str, str]
+    """The target of each kind of to-do item, by its name."""
 
 
 @cache

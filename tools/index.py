@@ -12,6 +12,7 @@ from accounting.actions.kinds import ActionKind
 from holdfast.cli.declarations import CustomCommand, Group
 from holdfast.command_names import current_name
 from holdfast.index import PATH, Index
+from holdfast.office.todo_list import TodoKind
 
 _PACKAGES: Final = ("holdfast.cli.commands", "holdfast.office")
 # The table of contents of `holdfast --help`.
@@ -38,13 +39,13 @@ def _find_declarations() -> Iterator[tuple[str, object]]:
 
 def _add_once(table: dict[str, str], words: str, value: str) -> None:
     if table.setdefault(words, value) != value:
-        raise SystemExit(f"`holdfast {words}` is declared twice: as {table[words]}, and as {value}")
+        raise SystemExit(f"`{words}` is declared twice: as {table[words]}, and as {value}")
 
 
 def _empty_index() -> Index:
     sections = {heading: words.split() for heading, words in _SECTIONS.items()}
     return Index(
-        sections=sections, summaries={}, groups={}, subcommands={}, commands={}, actions=[], pages=[]
+        sections=sections, summaries={}, groups={}, subcommands={}, commands={}, actions=[], pages=[], todo={}
     )
 
 
@@ -69,12 +70,19 @@ def build_index() -> Index:
             _add_once(index["commands"], value.policy.name, target)
             if value.has_subcommand:
                 plain_commands[current_name(value.policy.name)] = target
-        elif target.endswith(":ROUTES"):
-            index["pages"].append(target)
+        else:
+            _add_to_console(index, target, value)
     for words, target in plain_commands.items():
         index["subcommands"].setdefault(words, target)
     _check_places(index)
     return index
+
+
+def _add_to_console(index: Index, target: str, value: object) -> None:
+    if target.endswith(":ROUTES"):
+        index["pages"].append(target)
+    elif isinstance(value, TodoKind) and ".todo:" in target:
+        _add_once(index["todo"], value.name, target)
 
 
 def _check_places(index: Index) -> None:

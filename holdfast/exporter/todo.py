@@ -14,14 +14,17 @@ REQUIRED_PROCESSES: Final = ("payment", "bank-events", "escrow", "payout", "quer
 TODO_ITEMS: Final = "holdfast_todo_items"
 TODO_OLDEST_SECONDS: Final = "holdfast_todo_oldest_seconds"
 TODO_GAUGES: Final = {
-    TODO_ITEMS: f"Items on the console's to-do list, capped at {COUNT_AT_MOST:,} of a kind. Normal: few.",
+    TODO_ITEMS: (
+        f"Items on the console's to-do list, capped at {COUNT_AT_MOST:,} of a kind. Disputes count only once"
+        " they are overdue. Normal: few."
+    ),
     TODO_OLDEST_SECONDS: "Age of the oldest of those items, or 0. Normal: below a day.",
 }
 
 
 def read_todo_gauges(connection: Connection, overdue: Overdue) -> list[GaugeMetricFamily]:
     """Return the count and the oldest age of every kind, including those without an item."""
-    tasks = {task.kind: task for task in find_tasks(connection, overdue)}
+    tasks = {task.kind: task for task in find_tasks(connection, overdue, for_alerts=True)}
     now = read_now(connection)
     items, oldest = (GaugeMetricFamily(name, help_, labels=["kind"]) for name, help_ in TODO_GAUGES.items())
     for name, kind in all_kinds().items():

@@ -1,21 +1,21 @@
 """
 The to-do list: everything that waits for an operator, for the console and the exporter.
 
-A noun adds a kind of work by assigning a `TodoKind` to a name in its `todo.py`.
+A noun adds a kind of work by assigning a `TodoKind` to a name in its `todo.py`. `make contract` registers it.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cache
-from importlib import import_module
-from pathlib import Path
+from pkgutil import resolve_name
 from typing import Final
 
 from sqlalchemy import Connection, DateTime, Text, column, select, text
 from sqlalchemy.types import NullType
 
 from accounting.actions.command import BaseCommand
+from holdfast.index import read_index
 from workers.query.listing.paging import Page, read_page
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
@@ -78,6 +78,8 @@ class TodoKind:
     is_urgent: bool = False
     queries: Sequence[str] = ()
     """From `cases_sql`. Each reads a small partial index or a small table, with the `viewer` role."""
+    alert_queries: Sequence[str] = ()
+    """In place of `queries` for the gauges, if some of the listed cases must raise no alert."""
     find: Callable[[Connection], Sequence[Case]] | None = None
     """In place of `queries`, for a few cases that SQL alone cannot find."""
     buttons: Mapping[str | None, Mapping[type[BaseCommand], str]] = field(default_factory=dict)
@@ -95,9 +97,8 @@ class TodoKind:
     footnote: str = ""
     """Shown below the list of cases."""
 
-    @property
-    def sql(self) -> str:
-        return " UNION ALL ".join(self.queries)
+    def sql(self, *, for_alerts: bool = False) -> str:
+        return " UNION ALL ".join(self.alert_queries if for_alerts and self.alert_queries else self.queries)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,20 +131,17 @@ def cases_sql(source: str, since: str, key: str, **given: str) -> str:
 
 @cache
 def all_kinds() -> Mapping[str, TodoKind]:
-    """Import each noun's `todo.py`, and return their kinds by name, the most urgent first."""
-    kinds: dict[str, TodoKind] = {}
-    for path in sorted(Path(__file__).parent.glob("*/todo.py")):
-        for kind in vars(import_module(f"holdfast.office.{path.parent.name}.todo")).values():
-            if isinstance(kind, TodoKind) and kinds.setdefault(kind.name, kind) is not kind:
-                raise TypeError(f"two to-do kinds are named `{kind.name}`")
-    return {kind.name: kind for kind in sorted(kinds.values(), key=lambda kind: kind.rank)}
+    """Import and return all kinds by name, the most urgent first."""
+    kinds: list[TodoKind] = [resolve_name(target) for target in read_index()["todo"].values()]
+    return {kind.name: kind for kind in sorted(kinds, key=lambda kind: kind.rank)}
 
 
-def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
+def find_tasks(connection: Connection, overdue: Overdue, *, for_alerts: bool = False) -> list[Task]:
     """Return the kinds of work that have a case, the most urgent first."""
     kinds = all_kinds()
     sql = " UNION ALL ".join(
-        f"SELECT '{name}', count(*), min(since) FROM ({kind.sql} LIMIT {COUNT_AT_MOST}) AS cases"
+        f"SELECT '{name}', count(*), min(since)"
+        f" FROM ({kind.sql(for_alerts=for_alerts)} LIMIT {COUNT_AT_MOST}) AS cases"
         for name, kind in kinds.items()
         if kind.queries
     )
@@ -165,7 +163,7 @@ def find_cases(connection: Connection, kind: TodoKind, overdue: Overdue, after: 
     if kind.find:
         return Page(kind.find(connection))
     others = [column(name, NullType) for name in (*_TEXT_COLUMNS, "target", "amount", "detail")]
-    query = text(kind.sql).bindparams(**overdue.values(kind.sql))
+    query = text(kind.sql()).bindparams(**overdue.values(kind.sql()))
     table = query.columns(column("since", DateTime(timezone=True)), column("key", Text), *others)
     rows = read_page(connection, select(table.subquery("cases")), ("since", "key"), after)
     cases = [Case(**row) for row in rows.items]

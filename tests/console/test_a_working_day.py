@@ -184,7 +184,7 @@ def clear_suspense(team):
 
 def clear_the_rest(team):
     ada = team.ada
-    team.do(team.row("Follow up overdue disputes", "d-1"), "Resolve", {"Refund from s-2": "20"})
+    team.do(team.row("Resolve open disputes", "d-1"), "Resolve", {"Refund from s-2": "20"})
     team.do(team.row("Follow up overdue deliveries", "A-1"), "Record the delivery")
     team.do(team.row("Check locked sellers", "s-3"), "Unlock")
     team.do(team.row("Decide on password resets", "s-forgot"), "Reset password", {"Identity check": "A call"})

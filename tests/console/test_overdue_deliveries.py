@@ -22,6 +22,7 @@ def test_console_leads_from_the_todo_list_to_the_undelivered_order(open_tab, off
     tab = log_in(open_tab(office.url), office.ada)
     tab.get_by_role("link", name="Follow up overdue deliveries").click()
     expect(tab.locator("tbody")).to_contain_text("100.00")
+    expect(tab.get_by_role("link", name="Refund the buyer")).to_be_visible()
     inspect(tab, "todo-deliveries")
     record = tab.get_by_role("link", name="Record the delivery")
     assert "seller=s-1" in record.get_attribute("href")

@@ -16,9 +16,9 @@ from holdfast.office.history.timeline import History, TimelineEntry
 from holdfast.office.history.withdrawal_history import trace_shop_payout, trace_withdrawal
 from holdfast.office.payouts.facts import read_warning_facts
 from holdfast.office.payouts.resolvable_transfers import find_resolvable
+from holdfast.office.refunds.decision_store import find_next_refund_id
 from holdfast.office.suspense.lists import SuspenseFilter, sum_suspense
 from ledger.ids import OrderId, SellerId, ShopId
-from workers.escrow.disputes.operator_decisions import next_refund_id
 from workers.query.listing.lists import ListFilter
 from workers.query.records.kept import find_kept
 from workers.query.records.order_details import OrderDetails, read_order_details
@@ -40,8 +40,7 @@ def show_order(visit: Visit) -> Response:
         kept = find_kept(connection, with_cases)
         resolvable = _find_resolvable(visit, connection, history)
         is_refundable = bool(find_refundable_shares(connection, shop, order))
-    used_ids = [refund["refund_id"] for refund in history.states["refunds"]]
-    new_refund_id = next_refund_id(order, used_ids) if is_refundable else None
+        new_refund_id = find_next_refund_id(connection, shop, order) if is_refundable else None
     return _show_history(
         visit,
         "order",

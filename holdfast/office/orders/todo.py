@@ -1,13 +1,25 @@
 """To-do items about orders whose money stays held."""
 
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
-from accounting.facts import (
-    awaits_delivery_sql,
-    left_of_hold_sql,
-)
+from sqlalchemy import Connection
+
+from accounting.facts import awaits_delivery_sql, left_of_hold_sql
 from holdfast.office.orders.delivery_commands import RecordDeliveries
-from holdfast.office.todo_list import SHOP_AND_AMOUNT, TodoKind, cases_sql, object_sql
+from holdfast.office.refunds.decision_commands import RequestRefund
+from holdfast.office.refunds.decision_store import find_next_refund_id
+from holdfast.office.todo_list import SHOP_AND_AMOUNT, Case, Overdue, TodoKind, cases_sql, object_sql
+
+
+def _add_refund_ids(connection: Connection, cases: Sequence[Case], _overdue: Overdue) -> list[Case]:
+    completed = []
+    for case in cases:
+        refund_id = find_next_refund_id(connection, str(case.shop), str(case.id))
+        completed.append(replace(case, target={**case.target, "refund": refund_id}))
+    return completed
+
 
 PAUSED_RELEASES: Final = TodoKind(
     name="paused_releases",
@@ -22,7 +34,8 @@ DELIVERIES: Final = TodoKind(
     name="deliveries",
     rank=270,
     title="Follow up overdue deliveries",
-    advice="Their money stays held. Ask the shop to report or postpone the delivery, or to refund the buyer.",
+    advice="Their money stays held. Ask the shop to report or postpone the delivery. If the parcel is lost,"
+    " refund the buyer from that seller's share.",
     queries=[
         cases_sql(
             f"""holds AS h WHERE state = 'held' AND {awaits_delivery_sql("h")} AND missed_deadline IS NOT NULL
@@ -36,5 +49,6 @@ DELIVERIES: Final = TodoKind(
             **SHOP_AND_AMOUNT | {"amount": left_of_hold_sql("h")},
         )
     ],
-    buttons={None: {RecordDeliveries: "Record the delivery"}},
+    buttons={None: {RecordDeliveries: "Record the delivery", RequestRefund: "Refund the buyer"}},
+    complete=_add_refund_ids,
 )

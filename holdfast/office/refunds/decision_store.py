@@ -7,7 +7,7 @@ from sqlalchemy import Connection, text
 
 from infra.postgres.lookups import FENCE
 from ledger.ids import OrderId, SellerId, ShopId
-from workers.escrow.disputes.operator_decisions import OrderRefunds
+from workers.escrow.disputes.operator_decisions import OrderRefunds, next_refund_id
 
 
 def provider_refunds_sql(payment: str) -> str:
@@ -47,6 +47,12 @@ def find_order_refunds(connection: Connection, shop_id: ShopId, order_id: OrderI
         parts_minor={f"{row.origin} {row.refund_id}": row.parts_minor for row in rows if row.origin},
         provider_minor=int(rows[0].provider_minor),
     )
+
+
+def find_next_refund_id(connection: Connection, shop_id: str, order_id: str) -> str:
+    """Return the id for operators' next refund of an order."""
+    query = text("SELECT refund_id FROM refunds WHERE (shop_id, order_id) = (:shop, :order)")
+    return next_refund_id(order_id, connection.scalars(query, {"shop": shop_id, "order": order_id}).all())
 
 
 def find_shop_disputes(

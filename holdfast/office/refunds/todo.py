@@ -29,6 +29,23 @@ _DISPUTE_REVERSAL: Final = """
     ORDER BY l.changed_at DESC LIMIT 1
 """
 _REFUND: Final = "jsonb_build_object('shop', t.shop_id, t.origin, t.refund_id)"
+_IS_OVERDUE_DISPUTE: Final = "opened_at < statement_timestamp() - make_interval(secs => :dispute_seconds)"
+
+
+def _open_disputes(condition: str) -> str:
+    return cases_sql(
+        f"disputes WHERE state = 'open' AND ({condition}) ORDER BY opened_at",
+        "opened_at",
+        "dispute_key",
+        what="'order'",
+        shop="shop_id",
+        id="order_id",
+        detail="""CASE WHEN case_id IS NULL THEN 'dispute ' || dispute_id || ': ' || complaint
+            ELSE complaint || ', frozen as ' || dispute_id END""",
+        variant="CASE WHEN case_id IS NOT NULL THEN 'freeze' END",
+        target=object_sql(shop="shop_id", dispute="dispute_id"),
+    )
+
 
 FAILED_REFUNDS: Final = TodoKind(
     name="failed_refunds",
@@ -53,7 +70,8 @@ FAILED_REFUNDS: Final = TodoKind(
                     FROM ({fitting_debits_sql("t")}) AS fitting) AS d
                 WHERE (d.debits > 0 OR {is_overdue_sql("t")}) AND EXISTS (
                     SELECT FROM bank_accounts AS a
-                WHERE (a.currency, a.purpose) = (t.currency, 'clients') AND a.added_at <= t.settled_at)""",
+                    WHERE (a.currency, a.purpose) = (t.currency, 'clients')
+                      AND a.added_at <= t.settled_at)""",
             "settled_at",
             "end_to_end_id",
             what="'order'",
@@ -166,23 +184,11 @@ WON_DISPUTES: Final = TodoKind(
 DISPUTES: Final = TodoKind(
     name="disputes",
     rank=260,
-    title="Follow up overdue disputes",
-    advice="Ask the shop to resolve them, or decide for it. End a card case's freeze only if the shop does"
-    " not respond.",
-    queries=[
-        cases_sql(
-            """disputes WHERE state = 'open'
-               AND opened_at < statement_timestamp() - make_interval(secs => :dispute_seconds)""",
-            "opened_at",
-            "dispute_key",
-            what="'order'",
-            shop="shop_id",
-            id="order_id",
-            detail="""CASE WHEN case_id IS NULL THEN 'dispute ' || dispute_id || ': ' || complaint
-                ELSE complaint || ', frozen as ' || dispute_id END""",
-            variant="CASE WHEN case_id IS NOT NULL THEN 'freeze' END",
-            target=object_sql(shop="shop_id", dispute="dispute_id"),
-        )
-    ],
+    title="Resolve open disputes",
+    advice="Their money stays frozen. Decide them, unless the shop does that itself. A card case's freeze is"
+    " listed once it is overdue: end it only if the shop does not respond.",
+    # A freeze normally ends without operators.
+    queries=[_open_disputes(f"case_id IS NULL OR {_IS_OVERDUE_DISPUTE}")],
+    alert_queries=[_open_disputes(_IS_OVERDUE_DISPUTE)],
     buttons={None: {ResolveDispute: "Resolve"}, "freeze": {ResolveDispute: "End the freeze"}},
 )

@@ -2,10 +2,7 @@
 
 from typing import Final
 
-from accounting.facts import (
-    is_open_hold_sql,
-    left_of_hold_sql,
-)
+from accounting.facts import is_open_hold_sql, left_of_hold_sql
 from accounting.journal.balances import IS_SELLERS_POSTING
 from holdfast.office.sellers.clawback_commands import AddClawback
 from holdfast.office.sellers.password_commands import ResetPassword, UnlockSeller

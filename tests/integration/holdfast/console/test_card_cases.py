@@ -81,6 +81,7 @@ def test_buyers_dispute_beside_a_card_refund_is_shown_as_a_dispute(office, ada):
 
 def test_overdue_card_freeze_has_a_button_to_end_it(office, ada):
     shop, _ = notified_order(office, "refund refunded")
+    assert shop.id not in ada.read("/todo?kind=disputes")
     office.harness.execute(
         "UPDATE disputes SET opened_at = now() - interval '31 days' WHERE shop_id = :shop", shop=shop.id
     )

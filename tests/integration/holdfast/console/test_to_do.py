@@ -1,5 +1,6 @@
 """What the to-do list and the suspense page show, and when an item disappears."""
 
+import html
 import os
 import re
 import subprocess
@@ -9,17 +10,29 @@ import pytest
 from sqlalchemy import text as sql
 
 from holdfast.cli.app import main
+from holdfast.exporter.todo import TODO_ITEMS, TODO_OLDEST_SECONDS, read_todo_gauges
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.office.keys.todo import EXPIRING_KEYS
 from holdfast.office.suspense.lists import SuspenseFilter, find_suspense
 from holdfast.office.todo_list import Overdue, find_cases
 from infra.postgres.roles import role_name
 from tests.integration.holdfast.console.books import ACCOUNT, an_order
-from tests.integration.holdfast.console.chores import a_credit, add_suspense, unpaid_orders
+from tests.integration.holdfast.console.chores import (
+    a_credit,
+    add_overdue_delivery,
+    add_suspense,
+    unpaid_orders,
+)
 from tests.workflow_support.cards import CardShop, line, missing_deposit
-from tests.workflow_support.events import bank_credited, credit_data, order_paid
+from tests.workflow_support.events import (
+    bank_credited,
+    credit_data,
+    dispute_opened,
+    order_paid,
+)
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 from tests.workflow_support.schemas import schema_variable
+from tests.workflow_support.shops import HandlerShop
 
 
 def entry(office, name):
@@ -127,6 +140,62 @@ def test_to_do_item_links_to_its_list_and_disappears_once_resolved(office, ada, 
     assert "Nothing is left" not in text
     office.harness.execute(end)
     assert title not in ada.read("/")
+
+
+def dispute_gauges(office):
+    """Return the number of disputes that alert rules see, and the age of the oldest in days."""
+    with office.harness.engine.connect() as connection:
+        families = read_todo_gauges(connection, Overdue(86_400, 30 * 86_400))
+    samples = [sample for family in families for sample in family.samples]
+    values = {sample.name: sample.value for sample in samples if sample.labels.get("kind") == "disputes"}
+    return values[TODO_ITEMS], values[TODO_OLDEST_SECONDS] // 86_400
+
+
+def test_every_open_dispute_is_listed_oldest_first_and_only_overdue_ones_reach_the_gauges(office, ada):
+    def open_dispute(dispute_id, age_days):
+        office.harness.send_buyer_requests(dispute_opened(shop.id, shop.order(), dispute_id=dispute_id))
+        office.harness.execute(
+            "UPDATE disputes SET opened_at = now() - make_interval(days => :days) WHERE dispute_id = :id",
+            days=age_days,
+            id=dispute_id,
+        )
+
+    def listed():
+        return re.findall(r"dispute (of-[a-z-]+):", ada.read("/todo?kind=disputes"))
+
+    shop = HandlerShop(office.harness, currency="EUR")
+    office.harness.execute("UPDATE disputes SET opened_at = now()")
+    open_dispute("of-today", 0)
+    open_dispute("of-last-week", 7)
+    assert listed() == ["of-last-week", "of-today"]
+    assert "Resolve open disputes" in ada.read("/")
+    assert dispute_gauges(office) == (0, 0)
+
+    open_dispute("of-last-month", 31)
+    assert listed() == ["of-last-month", "of-last-week", "of-today"]
+    assert dispute_gauges(office) == (1, 31)
+
+
+def test_overdue_delivery_is_refunded_from_the_to_do_list(office, ada):
+    def refund_forms():
+        links = re.findall(r'href="([^"]*)">Refund the buyer', ada.get("/todo?kind=deliveries").text)
+        return [html.unescape(link) for link in links if shop.id in link]
+
+    def refund(amount):
+        [form] = refund_forms()
+        proposal = ada.run(form, why="the parcel is lost", **{"parts.s-1": amount})
+        with office.logged_in(office.ben) as ben:
+            ben.approve(proposal.url.params["id"], office.ben.password)
+
+    shop = add_overdue_delivery(office.harness)
+    refund("30")
+    refund("70")
+    refunds = "SELECT refund_id, amount_minor FROM refunds WHERE shop_id = :shop ORDER BY refund_id"
+    assert office.harness.execute(refunds, shop=shop.id) == [
+        ("operators~A-1~1", 30_00),
+        ("operators~A-1~2", 70_00),
+    ]
+    assert refund_forms() == []
 
 
 _SOON = {"until": 29}

@@ -135,7 +135,10 @@ def test_recording_one_todo_item_pays_no_other_seller_of_the_cart(harness, clock
     passes(harness, clock, 30 * DAY)
     scan(harness, shop)
     [target] = (case.target for case in todo_cases(harness, shop) if case.amount == 6_000)
-    execute(harness, RecordDeliveries(**target | {"order": (target["order"],)}, why="carrier confirms"))
+    command = RecordDeliveries(
+        shop=shop, order=(target["order"],), seller=target["seller"], why="carrier confirms"
+    )
+    execute(harness, command)
     harness.run()
     assert_released_after_a_period(harness, clock, shop, 6_000)
     assert available(harness, shop, "s-2") == 0
