@@ -38,7 +38,7 @@ from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.connection import BrokerConnection
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
-_INTERFACES = (HTTP_WEBHOOKS, "connector", "tables", "commands")
+_INTERFACES = (HTTP_WEBHOOKS, "connector", "tables", "commands", "months")
 _USUAL = ("headline", *_OF_ONE_INSTALLATION, "orm", "statement", *_INTERFACES)
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
 # Too long even for the full run.

@@ -9,16 +9,18 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, timedelta
+from functools import partial
 from pathlib import Path
 from resource import RUSAGE_CHILDREN, getrusage
 from tempfile import TemporaryDirectory, TemporaryFile
 
 from installed import Holdfast, running_holdfast
 from lifecycle import Credits, measure_lifecycles
-from measuring import MeasurementFailed, Stopwatch
+from measuring import Figures, MeasurementFailed, Stopwatch
 from sqlalchemy import Engine, text
 from storage import expire_outbox
 
@@ -33,6 +35,8 @@ from infra.postgres.engine import create_database_engine, read_now
 from infra.settings import load_settings, parse_settings
 
 _README_TERMS = ("--fee-bps", "250")
+# The audit compares a credit with a shop's prefix only if that was registered a minute earlier.
+_PREFIX_SECONDS = 60
 _STOP_SECONDS, _POLL_SECONDS = 60, 0.1
 
 
@@ -71,17 +75,42 @@ def describe_audit_cost(costs: Sequence[Cost]) -> list[str]:
     return lines
 
 
-def _measure_size(orders: int) -> list[Cost]:
-    with running_holdfast(*_README_TERMS) as holdfast, TemporaryDirectory() as folder:
+def audit_steps(*, orders: int, rounds: int) -> Iterator[tuple[str, Callable[[], Figures]]]:
+    """Yield a step for each round, which audits the same traded orders."""
+
+    def audit(holdfast: Holdfast) -> Figures:
+        cost = _measure_audit(holdfast)
+        return {"CPU an order, ms": cost.cpu_seconds / cost.orders * 1000, "rows read": cost.rows_read}
+
+    with _traded(orders) as holdfast:
+        for _ in range(rounds):
+            yield f"{orders:,} orders", partial(audit, holdfast)
+
+
+@contextmanager
+def _traded(orders: int) -> Iterator[Holdfast]:
+    """Yield an installation with this many orders, whose workers are stopped."""
+    with running_holdfast(*_README_TERMS) as holdfast:
         owner = holdfast.owner
+        time.sleep(_PREFIX_SECONDS)
         if (missing := orders - _count(owner, "payments")) > 0:
             measure_lifecycles(holdfast.system, batch_size=100, credits_=Credits.INTERLEAVED, orders=missing)
         expire_outbox(owner)
         stop_recorded(holdfast.installation.folders.record, timeout_s=_STOP_SECONDS)
         with owner.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
             connection.execute(text("VACUUM ANALYZE"))
+        yield holdfast
+
+
+def _measure_audit(holdfast: Holdfast) -> Cost:
+    return _measure(holdfast, "`audit`", "-m", "holdfast", "audit")
+
+
+def _measure_size(orders: int) -> list[Cost]:
+    with _traded(orders) as holdfast, TemporaryDirectory() as folder:
+        owner = holdfast.owner
         costs = [
-            _measure(holdfast, "`audit`", "-m", "holdfast", "audit"),
+            _measure_audit(holdfast),
             _measure(holdfast, "`retention run`, archiving", __file__, folder),
             _measure(holdfast, "`retention run`, deleting", __file__, folder),
         ]

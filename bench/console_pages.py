@@ -7,17 +7,18 @@ import secrets
 import shutil
 import statistics
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final
 from unittest.mock import patch
 
 import httpx
 import psycopg
 from installed import FOLDER, clean_environment
-from measuring import MeasurementFailed
+from measuring import Figures, MeasurementFailed
 from sqlalchemy import create_engine
 
 from accounting.derived_ids import derived_id
@@ -32,9 +33,10 @@ from infra.settings import Settings
 from ledger.postings import ACCOUNTS_OF, PostingKind
 
 REPEATS: Final = 9
+_HISTORY_DAYS: Final = 1_095
 _RECORD: Final = "00000000-0000-0000-0000-000000000001"
 
-# Order n of {orders} arrived evenly within 30 days and is held for five. There are 10 shops, a seller for
+# Order n of {orders} arrived evenly within {days} days and is held for five. There are 10 shops, a seller for
 # every 100 orders and a withdrawal for every 20. One order in 200 is unpaid, and its credit is in suspense.
 _SEED: Final = """
 SET synchronous_commit = off;
@@ -50,7 +52,7 @@ CREATE TEMPORARY TABLE seed AS
            CAST(lpad(to_hex(n), 12, '0') || repeat('4', 20) AS uuid) AS payout_id,
            CAST(lpad(to_hex(n), 12, '0') || repeat('5', 20) AS uuid) AS debit_id
     FROM generate_series(1, {orders}) AS n,
-         LATERAL (SELECT now() - ({orders} - n) * interval '720 hours' / {orders} AS at) AS arrival;
+         LATERAL (SELECT now() - ({orders} - n) * {days} * interval '24 hours' / {orders} AS at) AS arrival;
 CREATE TEMPORARY TABLE paid_out AS SELECT * FROM seed WHERE is_released AND n % 19 = 1;
 INSERT INTO payments (payment_id, shop_id, order_id, event_id, content_hash, state, buyer_id, amount_minor,
                       currency, bank_reference, reference_key, splits, protection_days, paid_at, received_at,
@@ -160,6 +162,24 @@ def measure_pages(*, orders: int) -> list[PageTime]:
         return [_time(client, page, path) for page, path in _pages(orders).items()]
 
 
+def month_steps(*, orders: int, rounds: int) -> Iterator[tuple[str, Callable[[], Figures]]]:
+    """Yield a step for each round and size of history, which loads this month and the oldest whole one."""
+    for part in (10, 1):
+        days = _HISTORY_DAYS // part
+        today = datetime.now(UTC)
+        months = {"this month": today, "an old month": today - timedelta(days=days - 31)}
+        with _seeded_console(orders // part, days) as client:
+            for _ in range(rounds):
+                yield f"{orders // part:,} orders in {days:,} days", partial(_time_months, client, months)
+
+
+def _time_months(client: httpx.Client, months: dict[str, datetime]) -> Figures:
+    return {
+        f"{name}, ms": _time(client, name, f"/reports/month?month={day:%Y-%m}").median_ms
+        for name, day in months.items()
+    }
+
+
 def _time(client: httpx.Client, page: str, path: str) -> PageTime:
     times = []
     for _ in range(1 + REPEATS):
@@ -175,7 +195,7 @@ def _time(client: httpx.Client, page: str, path: str) -> PageTime:
 
 
 @contextmanager
-def seeded_database(orders: int) -> Iterator[tuple[Services, Settings]]:
+def seeded_database(orders: int, days: int = 30) -> Iterator[tuple[Services, Settings]]:
     """Start PostgreSQL, and fill it with orders; yield it with the owner's settings."""
     services = services_in(FOLDER, broker=False)
     with ExitStack() as stack:
@@ -192,14 +212,14 @@ def seeded_database(orders: int) -> Iterator[tuple[Services, Settings]]:
             if main(["migrate"]):
                 raise MeasurementFailed("the database could not be migrated")
             settings = load_console_settings()
-        _seed(owner_url, orders)
+        _seed(owner_url, orders, days)
         yield services, settings
 
 
 @contextmanager
-def _seeded_console(orders: int) -> Iterator[httpx.Client]:
+def _seeded_console(orders: int, days: int = 30) -> Iterator[httpx.Client]:
     with ExitStack() as stack:
-        services, settings = stack.enter_context(seeded_database(orders))
+        services, settings = stack.enter_context(seeded_database(orders, days))
         owner_url, password = services.postgres.url("postgres"), secrets.token_hex()
         services.postgres.ensure_login("ada", password, member_of="holdfast_operator")
         register_operators(owner_url, [("ada", services.postgres.url_of("ada", password, "postgres"))])
@@ -210,7 +230,7 @@ def _seeded_console(orders: int) -> Iterator[httpx.Client]:
         yield client
 
 
-def _seed(owner_url: str, orders: int) -> None:
+def _seed(owner_url: str, orders: int, days: int) -> None:
     accounts = ", ".join(
         f"('{kind}', '{ACCOUNTS_OF[kind][0]}', '{ACCOUNTS_OF[kind][1]}')" for kind in PostingKind
     )
@@ -219,11 +239,13 @@ def _seed(owner_url: str, orders: int) -> None:
     posting_id = derived_id("kind", "cause_id")
     with psycopg.connect(owner_url, autocommit=True) as connection:
         connection.execute(
-            _SEED.format(orders=orders, sellers=sellers, accounts=accounts, posting_id=posting_id)
+            _SEED.format(orders=orders, days=days, sellers=sellers, accounts=accounts, posting_id=posting_id)
         )
         engine = create_engine(owner_url.replace("postgresql:", "postgresql+psycopg:", 1))
-        with engine.begin() as rolling_up:
-            roll_up_postings(rolling_up)
+        # The sums by day take a large transaction in a round of its own.
+        for _ in range(2):
+            with engine.begin() as rolling_up:
+                roll_up_postings(rolling_up)
         engine.dispose()
         connection.execute("VACUUM ANALYZE")
         connection.execute("CHECKPOINT")

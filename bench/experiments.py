@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
+from audit_cost import audit_steps
 from command_line import command_steps, table_steps
+from console_pages import month_steps
 from contention import POOLS, Contention, scale_of
 from database_work import WorkCounter
 from installed import REAL_DAYS, Holdfast, Network, running_holdfast
@@ -69,6 +71,20 @@ def _on_loopback(size: Size) -> Steps:
                 yield f"AMQP, {batch_size} a message", partial(_over_amqp, holdfast, orders, batch_size)
 
 
+def _when_idle(size: Size) -> Steps:
+    with running_holdfast() as holdfast:
+        for _ in range(size.rounds):
+            yield "no message arrives", partial(_idle_cost, holdfast, seconds=10 * size.seconds)
+
+
+def _with_history(size: Size) -> Steps:
+    return month_steps(orders=size.orders(per_second=35_000), rounds=size.rounds)
+
+
+def _audited(size: Size) -> Steps:
+    return audit_steps(orders=size.orders(per_second=10_000), rounds=size.rounds)
+
+
 def _between_zones(size: Size) -> Steps:
     # Earlier orders' timers would be counted as a later order's round trips.
     with running_holdfast(network=_TWO_ZONES, **REAL_DAYS) as holdfast:
@@ -118,12 +134,18 @@ def _with_a_slow_bank(size: Size) -> Steps:
 
 
 def _at_rest(holdfast: Holdfast, size: Size) -> Figures:
-    idle = measure_idle(holdfast, seconds=2 * size.seconds)
     return {
         "a first `holdfast up`, s": holdfast.start_up.seconds,
         "of which the workers, s": holdfast.start_up.workers_seconds,
+    } | _idle_cost(holdfast, seconds=2 * size.seconds)
+
+
+def _idle_cost(holdfast: Holdfast, *, seconds: float) -> Figures:
+    idle = measure_idle(holdfast, seconds=seconds)
+    return {
         "idle CPU, s a minute": idle.cpu_seconds_per_minute,
         "idle SQL statements a second": idle.statements_per_second,
+        "idle write-ahead log, KiB a minute": idle.wal_kib_per_minute,
         "idle memory (PSS), MiB": idle.pss_mib,
     }
 
@@ -209,6 +231,9 @@ EXPERIMENTS = {
     "connector": Experiment("A camt.053 statement through the connector", _with_statements),
     "tables": Experiment("A long table on the command line", lambda size: table_steps(rounds=size.rounds)),
     "commands": Experiment("A command's CPU time", lambda size: command_steps(rounds=size.rounds)),
+    "rest": Experiment("An idle installation", _when_idle),
+    "months": Experiment("A month's page, with a tenth of the history and with all", _with_history),
+    "audit": Experiment("The audit of traded orders", _audited),
     "steady": Experiment("Each pool's cost for an order", _at_a_steady_rate),
     "copies": Experiment("Copies of each worker", _with_copies),
     "slow-bank": Experiment(f"A payday with a bank that takes {_SLOW_BANK.bank_ms} ms", _with_a_slow_bank),

@@ -1360,6 +1360,7 @@ CREATE TABLE public.seal (
     seal_id smallint NOT NULL,
     horizon xid8 NOT NULL,
     sealed_at timestamp with time zone NOT NULL,
+    day_horizon xid8 DEFAULT '0'::xid8 NOT NULL,
     CONSTRAINT seal_one_row_check CHECK ((seal_id = 1))
 );
 
@@ -1835,6 +1836,17 @@ CREATE TABLE public.day_records (
     carried json,
     CONSTRAINT day_records_kind_check CHECK ((kind = ANY (ARRAY['reconciliation'::text, 'safeguarding'::text]))),
     CONSTRAINT day_records_verdict_check CHECK ((verdict = ANY (ARRAY['ok'::text, 'unexplained'::text, 'shortfall'::text, 'no_account'::text])))
+);
+
+CREATE TABLE public.day_subtotals (
+    day date NOT NULL,
+    shop_id text NOT NULL,
+    currency text NOT NULL,
+    kind text NOT NULL,
+    debit text NOT NULL,
+    credit text NOT NULL,
+    postings bigint NOT NULL,
+    total_minor numeric(38,0) NOT NULL
 );
 
 CREATE TABLE public.deferred_commands (
@@ -3966,6 +3978,9 @@ ALTER TABLE ONLY public.day_records
 ALTER TABLE ONLY public.day_records
     ADD CONSTRAINT day_records_pkey PRIMARY KEY (record_id);
 
+ALTER TABLE ONLY public.day_subtotals
+    ADD CONSTRAINT day_subtotals_pkey PRIMARY KEY (day, shop_id, currency, kind, debit, credit);
+
 ALTER TABLE ONLY public.deferred_commands
     ADD CONSTRAINT deferred_commands_pkey PRIMARY KEY (deferred_id);
 
@@ -4319,6 +4334,8 @@ CREATE INDEX bank_credits_booked_as_idx ON public.bank_credits USING btree (book
 
 CREATE INDEX bank_credits_booked_idx ON public.bank_credits USING btree (received_at) WHERE ((payment_id IS NULL) AND (taken_back_at IS NULL) AND (COALESCE(booked_as, ''::text) <> ''::text));
 
+CREATE INDEX bank_credits_by_day_idx ON public.bank_credits USING btree ((((booked_at AT TIME ZONE 'UTC'::text))::date), bank_id, currency, COALESCE(account, ''::text), COALESCE(statement_id, ''::text), ((cash_account IS NULL)), received_at) WHERE (num_nulls(part_of) = 1);
+
 CREATE INDEX bank_credits_comparable_idx ON public.bank_credits USING btree (translate(bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text));
 
 CREATE INDEX bank_credits_confirming_idx ON public.bank_credits USING btree (end_to_end_id) WHERE (booked_as = ANY (ARRAY['transfer'::text, 'transfer_return'::text]));
@@ -4340,6 +4357,8 @@ CREATE INDEX bank_credits_surplus_idx ON public.bank_credits USING btree (receiv
 CREATE INDEX bank_credits_xact_idx ON public.bank_credits USING btree (xact);
 
 CREATE INDEX bank_debits_booked_as_idx ON public.bank_debits USING btree (booked_as, booked_at) WHERE (booked_as IS NOT NULL);
+
+CREATE INDEX bank_debits_by_day_idx ON public.bank_debits USING btree ((((booked_at AT TIME ZONE 'UTC'::text))::date), bank_id, currency, COALESCE(account, ''::text), COALESCE(statement_id, ''::text), ((cash_account IS NULL)), received_at) WHERE (num_nulls(part_of) = 1);
 
 CREATE INDEX bank_debits_by_line_idx ON public.bank_debits USING btree (takes_back) WHERE (takes_back IS NOT NULL);
 
@@ -4554,6 +4573,8 @@ CREATE UNIQUE INDEX payout_schedules_active_key ON public.payout_schedules USING
 CREATE INDEX payout_schedules_due_idx ON public.payout_schedules USING btree (next_due) WHERE (ended_at IS NULL);
 
 CREATE INDEX pending_events_subjects_idx ON public.pending_events USING gin (subjects);
+
+CREATE INDEX postings_before_entry_idx ON public.postings USING btree (booked_at) WHERE ((('bank_cash'::text = debit) OR ('bank_cash'::text = credit)) AND (kind <> ALL (ARRAY['payment_funded'::text, 'credit_suspended'::text, 'credit_claimed'::text, 'credit_taken_back'::text, 'debit_explained'::text])));
 
 CREATE INDEX postings_booked_at_idx ON public.postings USING brin (booked_at) WITH (autosummarize='on');
 

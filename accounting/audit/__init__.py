@@ -40,7 +40,7 @@ These tables are covered only in part:
   exported heads show a complete rewrite.
 - `archives`: signed and in the hash chain; only `audit --archive` and `retention run` read the files, and
   verify the signed record of a file's deletion.
-- `subtotals`, `cash_subtotals`, `seal`: recomputed from postings.
+- `subtotals`, `cash_subtotals`, `day_subtotals`, `seal`: recomputed from postings.
 - `bank_cursors`, `webhook_secrets`: authenticated with keys that the database does not hold.
 - `proven_marks`: not checked; an added row can change when an audit seems to have last passed.
 - `pause_causes`: not checked; deleting a row can keep open a proposal that a second pause has closed.

@@ -21,6 +21,7 @@ from infra.crypto.signatures import Scheme, SignatureRefused, VerifyingKey, veri
 from infra.keys.senders import SIGNED_AFTER_EXPIRY
 from infra.messaging.inbox import inbox_source
 from infra.messaging.signed_messages import KeptMessage, unpack
+from infra.postgres.arrays import text_array
 from infra.postgres.lookups import lookup_sql
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from schemas.bank_debited import BankDebited
@@ -173,8 +174,8 @@ def find_faults(
         for found in connection.execute(
             text(_INBOX_ROWS),
             {
-                "sources": [inbox_source(event.source, event.type) for event, _ in events],
-                "ids": [event.id for event, _ in events],
+                "sources": text_array([inbox_source(event.source, event.type) for event, _ in events]),
+                "ids": text_array([event.id for event, _ in events]),
             },
         )
     }

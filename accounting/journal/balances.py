@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.day_subtotals import GROUP_COLUMNS, booked_since_sql
 from ledger.ids import SellerId, ShopId
 
 
@@ -55,6 +56,18 @@ def lines_at_sql(*, of_named_sellers: bool = False) -> str:
                -debit_minor - credit_minor
         FROM entries WHERE booked_at >= :at AND {IS_SELLERS_POSTING if of_named_sellers else "true"}
     ) AS lines"""
+
+
+# As `lines_at_sql`, without the seller. It reads later days from their sums, and needs `:day_horizon`.
+SHOP_LINES_AT: Final = f"""(
+    SELECT shop_id, currency, kind, account, net_minor, abs(net_minor) AS moved_minor FROM balance_lines
+    UNION ALL
+    SELECT shop_id, currency, kind, side.account, side.net_minor, -total_minor
+    FROM (
+        SELECT {GROUP_COLUMNS}, sum(total_minor) AS total_minor
+        FROM {booked_since_sql("CAST(:at AS timestamptz)")} AS booked GROUP BY {GROUP_COLUMNS}
+    ) AS later, LATERAL (VALUES (debit, total_minor), (credit, -total_minor)) AS side(account, net_minor)
+) AS lines"""
 
 
 def read_seller_balances(

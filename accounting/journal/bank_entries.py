@@ -12,6 +12,7 @@ from accounting.journal.booked_postings import BookedPosting
 from accounting.journal.causes import CauseReader
 from accounting.reconciliation.bank_day_store import REFUND_PART
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from infra.postgres.days import utc_day_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from ledger.accounts import AccountKind
@@ -28,27 +29,68 @@ class BankEntry(NamedTuple):
     matched_at: datetime
 
 
-def _entries_sql(table: str, key: str, is_open: str) -> str:
+def _entries_sql(table: str, key: str, rows: str) -> str:
     # As in reconciliation, an entry's day is clamped to the period of its statement.
     return f"""
-        SELECT e.{key} AS entry_id, e.bank_id, e.account_key, e.statement_line, e.currency, e.is_open,
+        SELECT e.{key} AS entry_id, e.bank_id, e.account_key, e.statement_line, e.currency,
                e.cash_account IS NOT NULL AND s.last_day IS NULL AS awaits_statement,
-               greatest(least(CAST(e.booked_at AT TIME ZONE 'UTC' AS date), s.last_day), s.first_day) AS day,
+               greatest(least({utc_day_sql("e.booked_at")}, s.last_day), s.first_day) AS day,
                CASE WHEN e.part_of IS NULL THEN e.received_at ELSE (
                    SELECT received_at FROM {table} WHERE (bank_id, statement_line) = (e.bank_id, e.part_of)
                ) END AS received_at
-        FROM (SELECT *, {comparable_sql("account")} AS account_key, {is_open} AS is_open FROM {table}) AS e
+        FROM (SELECT *, {comparable_sql("account")} AS account_key FROM {rows} AS chosen) AS e
         LEFT JOIN bank_statements AS s
             ON (s.bank_id, s.account_key, s.statement_id) = (e.bank_id, e.account_key, e.statement_id)
            AND coalesce(s.closed_at, statement_timestamp()) < :before
     """
 
 
+def _both_sql(credits_: str, debits: str) -> str:
+    return f"""(
+        {_entries_sql("bank_credits", "credit_id", credits_)}
+        UNION ALL {_entries_sql("bank_debits", "debit_id", debits)}
+    ) AS entry"""
+
+
+def _group_sql(entry: str) -> str:
+    """SQL for all that an entry's `day` and `awaits_statement` depend on, as in `bank_credits_by_day_idx`."""
+    return f"""{utc_day_sql(f"{entry}.booked_at")}, {entry}.bank_id, {entry}.currency,
+        coalesce({entry}.account, ''), coalesce({entry}.statement_id, ''), {entry}.cash_account IS NULL"""
+
+
+def _first_and_last_sql(table: str) -> str:
+    """SQL for the first and last row of each group, by two index probes, and for all parts of split rows."""
+    wholes = f"SELECT * FROM {table} AS e WHERE num_nulls(part_of) = 1"
+    take_first = f"ORDER BY {_group_sql('e')}, e.received_at LIMIT 1"
+    return f"""(
+        WITH RECURSIVE firsts AS (
+            ({wholes} {take_first})
+            UNION ALL
+            SELECT next.* FROM firsts CROSS JOIN LATERAL (
+                {wholes} AND ({_group_sql("e")}) > ({_group_sql("firsts")}) {take_first}
+            ) AS next
+        )
+        SELECT * FROM firsts
+        UNION ALL
+        SELECT last.* FROM firsts CROSS JOIN LATERAL (
+            {wholes} AND ({_group_sql("e")}) = ({_group_sql("firsts")}) ORDER BY e.received_at DESC LIMIT 1
+        ) AS last
+        UNION ALL
+        SELECT * FROM {table} WHERE part_of IS NOT NULL
+    )"""
+
+
 # All credits and debits, dated by the statements that were known at `:before`.
-ENTRIES: Final = f"""(
-    {_entries_sql("bank_credits", "credit_id", IS_OPEN_CREDIT)}
-    UNION ALL {_entries_sql("bank_debits", "debit_id", IS_OPEN_DEBIT)}
-) AS entry"""
+ENTRIES: Final = _both_sql("bank_credits", "bank_debits")
+# Those in suspense.
+OPEN_ENTRIES: Final = _both_sql(
+    f"(SELECT * FROM bank_credits WHERE {IS_OPEN_CREDIT})",
+    f"(SELECT * FROM bank_debits WHERE {IS_OPEN_DEBIT})",
+)
+# A few for each day and statement, among them the first and the last to arrive of all that are dated alike.
+FIRST_AND_LAST_ENTRIES: Final = _both_sql(
+    _first_and_last_sql("bank_credits"), _first_and_last_sql("bank_debits")
+)
 _IDS: Final = "unnest(CAST(:ids AS uuid[])) AS id"
 _BY_ID: Final = f"""
     SELECT id, found.* FROM {_IDS} CROSS JOIN LATERAL (

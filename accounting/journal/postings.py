@@ -14,6 +14,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.day_subtotals import roll_up_days
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import JoinedInserts, columns_of, insert_unless_known
 from infra.postgres.tables import postings as postings_table
@@ -128,7 +129,13 @@ def roll_up_postings(connection: Connection) -> int:
     second caller waits and then finds nothing to do.
     """
     connection.execute(text("SELECT 1 FROM seal WHERE seal_id = 1 FOR UPDATE"))
-    # A new statement, so that its snapshot is taken after the lock: it sees what the last rollup wrote.
+    # New statements, so that their snapshots are taken after the lock: they see what the last rollup wrote.
+    postings = _roll_up_subtotals(connection)
+    roll_up_days(connection)
+    return postings
+
+
+def _roll_up_subtotals(connection: Connection) -> int:
     return int(
         connection.execute(
             text("""

@@ -4,6 +4,7 @@ from sqlalchemy import Connection, text
 
 from accounting.journal.chain import is_progress_foreign, look_by_id_next
 from accounting.journal.chain_records import make_records_ours
+from accounting.journal.day_subtotals import clear_days
 from accounting.journal.postings import roll_up_postings
 from infra.postgres.engine import lift_time_outs
 
@@ -21,7 +22,10 @@ def adapt_to_this_server(connection: Connection) -> tuple[int, int]:
     # Even the owner needs a grant to lock or update postings: see infra/postgres/roles.py.
     connection.execute(text("GRANT UPDATE ON postings TO CURRENT_USER"))
     connection.execute(
-        text("LOCK TABLE postings, subtotals, cash_subtotals, seal, chain_progress IN ACCESS EXCLUSIVE MODE")
+        text("""
+            LOCK TABLE postings, subtotals, cash_subtotals, day_subtotals, seal, chain_progress
+            IN ACCESS EXCLUSIVE MODE
+        """)
     )
     lift_time_outs(connection)
     connection.execute(text("ALTER TABLE postings DISABLE TRIGGER USER"))
@@ -34,6 +38,7 @@ def adapt_to_this_server(connection: Connection) -> tuple[int, int]:
     connection.execute(text("DELETE FROM subtotals"))
     connection.execute(text("DELETE FROM cash_subtotals"))
     connection.execute(text("UPDATE seal SET horizon = '0'"))
+    clear_days(connection)
     look_by_id_next(connection)
     # This transaction's own rows stay in the tail; the relay's next rollup includes them.
     return changed, roll_up_postings(connection)

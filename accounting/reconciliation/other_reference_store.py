@@ -6,9 +6,9 @@ from accounting.reconciliation.standing_rule_store import (
     is_buyers_credit_sql,
     lacks_timely_credit_sql,
     quoted_orders_sql,
-    utc_day_sql,
 )
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
+from infra.postgres.days import utc_day_sql
 from infra.postgres.lookups import FENCE, filter_sql
 from infra.postgres.references import comparable_sql, payments_by_reference_sql, prefixes_sql
 
@@ -30,7 +30,7 @@ def paid_orders_sql(credits_: str) -> str:
     """
     could_be_meant = f"""named.shop_id = owner.shop_id OR coalesce(
         named.shop_id = (SELECT shop_id FROM reference_prefixes
-                         WHERE prefix = ANY(ARRAY({prefixes_sql("named.reference")})) LIMIT 1),
+                         WHERE prefix = ANY({prefixes_sql("named.reference")}) LIMIT 1),
         (SELECT identified_since IS NULL OR named.received_at < greatest(identified_since, grace_until)
          FROM shops WHERE shop_id = named.shop_id))"""
     is_paid = f"""

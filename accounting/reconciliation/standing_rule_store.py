@@ -10,6 +10,7 @@ from accounting.facts import is_awaited_sql, is_funded_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql, could_reverse_sql, is_open_reversal_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, is_unmatched_credit_sql
+from infra.postgres.days import utc_day_sql
 from infra.postgres.lookups import FENCE, filter_sql
 from infra.postgres.references import bare_sql, comparable_sql, phrases_sql
 
@@ -55,10 +56,6 @@ def named_payment_sql(c: str) -> str:
 def any_shop_sql(condition: str) -> str:
     """Some shop has a rule. It is evaluated once, so that a query costs nothing while no shop does."""
     return f"(SELECT EXISTS (SELECT FROM shops WHERE {condition}))"
-
-
-def utc_day_sql(moment: str) -> str:
-    return f"CAST({moment} AT TIME ZONE 'UTC' AS date)"
 
 
 def _is_charged_back_sql(p: str) -> str:

@@ -40,9 +40,13 @@ def phrases_sql(text: str) -> str:
 
 
 def prefixes_sql(reference: str) -> str:
-    """Return SQL that lists the prefixes of a normalised payment reference that could identify a shop."""
-    part = f"CASE WHEN {reference} ~ '^RF[0-9]{{2}}' THEN substr({reference}, 5) ELSE {reference} END"
-    return f"SELECT left({part}, length) FROM generate_series(1, {MAX_PREFIX_LENGTH}) AS length"
+    """Return SQL for the array of a normalised payment reference's prefixes that could identify a shop."""
+    # The fences keep the planner from repeating the expressions for each length.
+    return f"""ARRAY(
+        SELECT left(part, length) FROM (
+            SELECT CASE WHEN whole ~ '^RF[0-9]{{2}}' THEN substr(whole, 5) ELSE whole END AS part
+            FROM (SELECT {reference} AS whole {FENCE}) AS normalised {FENCE}
+        ) AS stripped, generate_series(1, {MAX_PREFIX_LENGTH}) AS length)"""
 
 
 def payments_by_reference_sql(references: str, columns: str) -> str:

@@ -424,6 +424,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "postings": "r",
         "subtotals": "riu",
         "cash_subtotals": "riu",
+        "day_subtotals": "riu",
         "seal": "ru",
         "chain_links": "ri",
         "chain_heads": "ri",

@@ -16,6 +16,7 @@ from sqlalchemy import create_engine, text
 from accounting.day_close.checks import check_day
 from accounting.day_close.store import as_records, write_record
 from accounting.journal.chain import chain_postings, chain_records, chain_safeguards
+from accounting.journal.day_subtotals import clear_days, roll_up_days
 from accounting.journal.postings import roll_up_postings
 from accounting.safeguarding.store import require_snapshot
 from workers.relay.sealed_messages import SealedBodies
@@ -202,10 +203,16 @@ class History:
             self._fill(table, _COPIES.format(copies=times - 1, days=days))
         for name in ("subtotals", "cash_subtotals"):
             self._run(f"UPDATE {name} SET total_minor = total_minor * {times} / {self._times}")
+        self._roll_up_days()
         self._times = times
         self._record_days()
         self._run("SELECT delete_old_seller_links(NULL)")
         self._connection.commit()
+
+    def _roll_up_days(self):
+        clear_days(self._connection)
+        while self._connection.scalar(text("SELECT day_horizon < horizon FROM seal")):
+            roll_up_days(self._connection)
 
     def _fill(self, table, copies):
         """Insert the oldest rows first, as they would have been written: plans depend on that order."""

@@ -21,6 +21,7 @@ from weakref import WeakKeyDictionary
 from pydantic import HttpUrl
 from sqlalchemy import Engine, text
 
+from accounting.journal.day_subtotals import clear_days
 from accounting.journal.unit_of_work import Transactions
 from infra.crypto.encryption import Vault
 from infra.crypto.passwords import Passwords
@@ -301,6 +302,7 @@ class Harness:
                 """),
                 {"shop": shop, "order": order_id, "but_for": but_for},
             )
+            clear_days(connection)
 
     def end_cooling_off(self, *withdrawal_ids: str) -> None:
         """Move the end of withdrawals' cooling-off into the past, also in the events that announced it."""

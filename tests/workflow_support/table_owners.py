@@ -5,8 +5,8 @@ OWNERS = {
     "accounting/audit/": "proven_marks audit_failures",
     "accounting/day_close/": "day_records",
     "accounting/journal/": """
-        available_balances cash_subtotals chain_heads chain_links chain_progress platform_losses postings
-        receivables safeguard_changes seal subtotals
+        available_balances cash_subtotals chain_heads chain_links chain_progress day_subtotals
+        platform_losses postings receivables safeguard_changes seal subtotals
     """,
     "accounting/operators/": "operators",
     "accounting/retention/": "archives",

@@ -10,6 +10,8 @@ from accounting.journal.chain import (
     PAST_POSTINGS_ARE_CHAINED,
 )
 from accounting.journal.chain_records import CHAINED_RECORDS_ARE_UNCHANGED, PAST_RECORDS_ARE_CHAINED
+from accounting.journal.day_subtotals import GROUP_COLUMNS
+from infra.postgres.days import utc_day_sql
 from ledger.accounts import ASSET_KINDS, SELLER_KINDS, AccountKind
 from ledger.postings import ACCOUNTS_OF, MAX_AMOUNT_MINOR, PostingKind
 
@@ -43,7 +45,7 @@ _POSTED_ROWS_ARE_GUARDED = """
     FROM unnest(ARRAY['postings', 'chain_links', 'chain_heads']) AS guarded
 """
 
-_SUBTOTALS_EQUAL_POSTINGS = """
+_SUBTOTALS_EQUAL_POSTINGS = f"""
     SELECT concat_ws('/', shop_id, nullif(seller_id, ''), currency, kind) AS example,
            stored.total_minor IS DISTINCT FROM summed.total_minor AS broken
     FROM subtotals AS stored
@@ -52,6 +54,18 @@ _SUBTOTALS_EQUAL_POSTINGS = """
         FROM postings WHERE xact < (SELECT horizon FROM seal)
         GROUP BY shop_id, seller_id, currency, kind, debit, credit
     ) AS summed USING (shop_id, seller_id, currency, kind, debit, credit)
+    UNION ALL
+    SELECT concat_ws('/', day, shop_id, currency, kind),
+           (stored.postings, stored.total_minor) IS DISTINCT FROM (summed.postings, summed.total_minor)
+    FROM day_subtotals AS stored
+    FULL JOIN (
+        SELECT {utc_day_sql("booked_at")} AS day, {GROUP_COLUMNS}, count(*) AS postings,
+               sum(amount_minor) AS total_minor
+        FROM postings WHERE xact < (SELECT day_horizon FROM seal) GROUP BY day, {GROUP_COLUMNS}
+    ) AS summed USING (day, {GROUP_COLUMNS})
+    UNION ALL
+    -- Later postings below this horizon would be in no report.
+    SELECT 'the horizon of the days', true FROM seal WHERE day_horizon > horizon
 """
 
 

@@ -362,7 +362,7 @@ _CREDITS_CONFIRM_THEIR_SHOPS_ORDERS = f"""
     LEFT JOIN LATERAL (
         SELECT min(prefixes.shop_id) AS shop_id FROM reference_prefixes AS prefixes
         WHERE prefixes.since < c.matched_at - {OVERLAP}
-          AND prefixes.prefix IN ({prefixes_sql(comparable_sql("c.bank_reference"))})
+          AND prefixes.prefix = ANY({prefixes_sql(comparable_sql("c.bank_reference"))})
     ) AS prefixed ON true
 """
 

@@ -12,8 +12,9 @@ from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.balances import lines_at_sql
+from accounting.journal.balances import SHOP_LINES_AT
 from accounting.journal.booked_postings import BookedPosting
+from accounting.journal.day_subtotals import find_day_horizon
 from accounting.journal.platform_balance import IS_DEDUCTED_CHARGEBACK
 from holdfast.office.books.bank_day import end_of, find_shifted
 from ledger.accounts import AccountKind
@@ -22,7 +23,7 @@ from ledger.ids import ShopId
 OF_SHOP: Final = "(CAST(:shop AS text) IS NULL OR shop_id = :shop)"
 # The chargebacks that sellers had borne by then, and the account that has that money.
 _BORNE_CHARGEBACKS: Final = f"""
-    SELECT currency, shop_id, account, sum(net_minor) FROM {lines_at_sql()}
+    SELECT currency, shop_id, account, sum(net_minor) FROM {SHOP_LINES_AT}
     WHERE {OF_SHOP} AND {IS_DEDUCTED_CHARGEBACK} GROUP BY 1, 2, 3 HAVING sum(net_minor) <> 0
     UNION ALL
     SELECT currency, shop_id, 'recovered', sum(amount_minor + fee_minor) FROM claims
@@ -75,7 +76,8 @@ class DatedAdjustments(NamedTuple):
 
 def find_chargeback_adjustments(connection: Connection, shop_id: ShopId | None, at: datetime) -> Adjustments:
     """Offset the chargebacks borne before `at`: after a clawback of 100, debit `recovered` by 100."""
-    rows = connection.execute(text(_BORNE_CHARGEBACKS), {"shop": shop_id, "at": at})
+    values = {"shop": shop_id, "at": at, "day_horizon": find_day_horizon(connection)}
+    rows = connection.execute(text(_BORNE_CHARGEBACKS), values)
     amounts = []
     for currency, shop, account, borne_minor in rows:
         accounts = Accounts(

@@ -14,12 +14,20 @@ from sqlalchemy import Connection, text
 
 from accounting.day_close.checks import find_ordered_statements
 from accounting.journal.account_statements import final_from
-from accounting.journal.bank_entries import ENTRIES, BankEntry, debited_causes_sql, find_bank_entries
+from accounting.journal.bank_entries import (
+    ENTRIES,
+    FIRST_AND_LAST_ENTRIES,
+    OPEN_ENTRIES,
+    BankEntry,
+    debited_causes_sql,
+    find_bank_entries,
+)
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.reconciliation.store import OperatingAccount, find_operating_accounts
 from banks.iso20022.calendar_store import find_calendar
 from holdfast.office.books.day_close import days_without_statement
 from infra.postgres.engine import read_now
+from infra.postgres.tables.journal import MAY_PRECEDE_ENTRY
 from ledger.ids import ShopId
 from schemas.fields import format_rfc3339
 from workers.query.listing.exports import LATEST, read_batches
@@ -30,31 +38,36 @@ _DAY: Final = timedelta(days=1)
 
 # Every entry that arrived before `first_later` is of this day or an earlier one. What was booked before then
 # therefore counts by this day, unless it precedes its entry: a transfer of any age may still lack its debit.
-# The listed kinds, by far the most, never precede theirs.
 _CANDIDATES: Final = f"""
     WITH arrivals AS MATERIALIZED (
         SELECT least(:end, min(received_at) FILTER (WHERE day > :day)) AS first_later,
                greatest(:end, max(received_at) FILTER (WHERE day <= :day) + :matched_within) AS last_match
-        FROM {ENTRIES}
+        FROM {FIRST_AND_LAST_ENTRIES}
     ), debited AS MATERIALIZED ({debited_causes_sql("(SELECT first_later FROM arrivals)")})
-    SELECT {POSTING_COLUMNS} FROM postings
-    WHERE 'bank_cash' IN (debit, credit) AND (CAST(:shop AS text) IS NULL OR shop_id = :shop)
-      AND booked_at <= (SELECT last_match FROM arrivals)
-      AND (booked_at >= (SELECT first_later FROM arrivals) OR kind NOT IN (
-          'payment_funded', 'credit_suspended', 'credit_claimed', 'credit_taken_back', 'debit_explained'))
+    SELECT {POSTING_COLUMNS} FROM (
+        SELECT * FROM postings
+        WHERE booked_at >= (SELECT first_later FROM arrivals)
+          AND booked_at <= (SELECT last_match FROM arrivals) AND 'bank_cash' IN (debit, credit)
+        UNION ALL
+        SELECT * FROM postings WHERE booked_at < (SELECT first_later FROM arrivals) AND {MAY_PRECEDE_ENTRY}
+    ) AS postings
+    WHERE (CAST(:shop AS text) IS NULL OR shop_id = :shop)
       AND NOT EXISTS (
           SELECT FROM debited
           WHERE debited.cause_id = postings.cause_id AND credit = 'bank_cash' AND booked_at < :end)
 """
+_UP_TO_DAY: Final = "currency = :currency AND day <= :day"
 # An entry from an intraday report may yet appear in the next day's statement.
+_LACKS_STATEMENT: Final = f"""{_UP_TO_DAY} AND awaits_statement AND NOT EXISTS (
+    SELECT FROM bank_statements AS s
+    WHERE (s.bank_id, s.account_key) = (entry.bank_id, entry.account_key)
+      AND s.last_day > entry.day AND s.closed_at > entry.received_at)"""
+# If any entry lacks its statement, so does the last of its kind. Only then are all of them read.
 _UNSETTLED: Final = f"""
-    SELECT max(received_at) FILTER (WHERE is_open) AS open_since,
-           min(bank_id || '/' || statement_line) FILTER (WHERE awaits_statement AND NOT EXISTS (
-               SELECT FROM bank_statements AS s
-               WHERE (s.bank_id, s.account_key) = (entry.bank_id, entry.account_key)
-                 AND s.last_day > entry.day AND s.closed_at > entry.received_at
-           )) AS without_statement
-    FROM {ENTRIES} WHERE currency = :currency AND day <= :day
+    SELECT (SELECT max(received_at) FROM {OPEN_ENTRIES} WHERE {_UP_TO_DAY}) AS open_since,
+           CASE WHEN EXISTS (SELECT FROM {FIRST_AND_LAST_ENTRIES} WHERE {_LACKS_STATEMENT}) THEN (
+               SELECT min(bank_id || '/' || statement_line) FROM {ENTRIES} WHERE {_LACKS_STATEMENT}
+           ) END AS without_statement
 """
 
 

@@ -8,10 +8,11 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.balances import lines_at_sql
+from accounting.journal.balances import SHOP_LINES_AT
 from accounting.journal.bank_entries import BankEntry, find_bank_entries
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.journal.causes import CauseReader, PostingCause
+from accounting.journal.day_subtotals import find_day_horizon
 from holdfast.office.books.adjustments import (
     OF_SHOP,
     Adjustments,
@@ -28,7 +29,7 @@ from schemas.fields import format_rfc3339
 from workers.query.listing.exports import EARLIEST, LATEST, Export, Record, read_batches
 
 _BALANCES: Final = f"""
-    SELECT currency, shop_id, account, sum(net_minor) FROM {lines_at_sql()}
+    SELECT currency, shop_id, account, sum(net_minor) FROM {SHOP_LINES_AT}
     WHERE {OF_SHOP} GROUP BY 1, 2, 3 HAVING sum(moved_minor) > 0 ORDER BY 1, 2, 3
 """
 _JOURNAL: Final = f"""
@@ -81,7 +82,7 @@ def read_balances(
     connection: Connection, shop_id: ShopId | None, at: datetime, *, net_chargebacks: bool
 ) -> _Balances:
     """Return the balances of what was booked before `at`."""
-    values = {"shop": shop_id, "at": at}
+    values = {"shop": shop_id, "at": at, "day_horizon": find_day_horizon(connection)}
     balances: _Balances = Counter()
     for currency, shop, account, balance_minor in connection.execute(text(_BALANCES), values):
         balances[currency, shop, account] = int(balance_minor)

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, Self
 
 from sqlalchemy import Connection, text
 
+from accounting.journal.day_subtotals import booked_since_sql, find_day_horizon
 from holdfast.office.books import month_names
 from holdfast.office.books.adjustments import (
     OF_SHOP,
@@ -29,8 +30,9 @@ from ledger.ids import ShopId
 from workers.query.listing.exports import Export, Record
 
 _POSTINGS: Final = f"""
-    SELECT currency, shop_id, kind, debit, credit, count(*), sum(amount_minor) FROM postings
-    WHERE booked_at >= :start AND booked_at < :end AND {OF_SHOP} GROUP BY 1, 2, 3, 4, 5
+    SELECT currency, shop_id, kind, debit, credit, CAST(sum(postings) AS bigint), sum(total_minor)
+    FROM {booked_since_sql("CAST(:start AS timestamptz)")} AS booked
+    WHERE day <= :last_day AND {OF_SHOP} GROUP BY 1, 2, 3, 4, 5
 """
 _COLUMNS: Final = (
     "date", "shop", "currency", "section", "key", "name", "debit_account", "credit_account", "count", "amount"
@@ -189,7 +191,8 @@ def read_month(connection: Connection, shop_id: ShopId | None, month: Month) -> 
     start = end_of(month.previous.last_day)
     end = end_of(month.last_day)
     books: _AllBooks = defaultdict(_Books)
-    rows = connection.execute(text(_POSTINGS), {"shop": shop_id, "start": start, "end": end})
+    values = {"shop": shop_id, "start": start, "last_day": month.last_day}
+    rows = connection.execute(text(_POSTINGS), values | {"day_horizon": find_day_horizon(connection)})
     for currency, shop, kind, debit, credit, count, amount_minor in rows:
         movement = Movement(kind, debit, credit)
         books[currency, shop].add_entries(movement, count, int(amount_minor))

@@ -22,6 +22,12 @@ from sqlalchemy.dialects.postgresql import ARRAY, JSON
 
 from infra.postgres.tables.columns import Xid8, metadata, moment, written_by
 
+# A cash posting that can be booked before its bank entry arrives. The listed kinds, by far the most, cannot.
+MAY_PRECEDE_ENTRY = (
+    "'bank_cash' IN (debit, credit) AND kind NOT IN"
+    " ('payment_funded', 'credit_suspended', 'credit_claimed', 'credit_taken_back', 'debit_explained')"
+)
+
 # The ledger: each row moves an amount from a debit to a credit account, and never changes. The view `entries`
 # has a debit and a credit line for each.
 postings = Table(
@@ -69,6 +75,8 @@ postings = Table(
             " 'own_money_out', 'return_cost_borne', 'shortage_borne', 'shortage_returned')"
         ),
     ),
+    # The cut by the bank's day.
+    Index("postings_before_entry_idx", "booked_at", postgresql_where=text(MAY_PRECEDE_ENTRY)),
     # Postings since a time, so that a past balance need not be summed from the beginning.
     Index(
         "postings_booked_at_idx",
@@ -110,6 +118,20 @@ cash_subtotals = Table(
     Column("total_minor", Numeric(38, 0), nullable=False),
 )
 
+# The number and the sum of each UTC day's postings below `seal.day_horizon`, for reports.
+day_subtotals = Table(
+    "day_subtotals",
+    metadata,
+    Column("day", Date, primary_key=True),
+    Column("shop_id", Text, primary_key=True),
+    Column("currency", Text, primary_key=True),
+    Column("kind", Text, primary_key=True),
+    Column("debit", Text, primary_key=True),
+    Column("credit", Text, primary_key=True),
+    Column("postings", BigInteger, nullable=False),
+    Column("total_minor", Numeric(38, 0), nullable=False),
+)
+
 # The rollup's horizon, in one row: the subtotals contain all postings of earlier transaction ids.
 seal = Table(
     "seal",
@@ -117,6 +139,8 @@ seal = Table(
     Column("seal_id", SmallInteger, primary_key=True, autoincrement=False),
     Column("horizon", Xid8, nullable=False),
     moment("sealed_at"),
+    # The same for `day_subtotals`. It stays behind until these have caught up with an older ledger.
+    Column("day_horizon", Xid8, nullable=False, server_default="0"),
     CheckConstraint("seal_id = 1", name="one_row"),
 )
 

@@ -18,8 +18,25 @@ from sqlalchemy import (
 )
 from sqlalchemy.dialects.postgresql import ARRAY
 
+from infra.postgres.days import utc_day_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables.columns import metadata, minor_units, moment, written_by
+
+
+def _by_day_index(table: str) -> Index:
+    """Return the index that finds the first and the last line to arrive of each day and statement."""
+    return Index(
+        f"{table}_by_day_idx",
+        text(utc_day_sql("booked_at")),
+        "bank_id",
+        "currency",
+        text("coalesce(account, '')"),
+        text("coalesce(statement_id, '')"),
+        text("(cash_account IS NULL)"),
+        "received_at",
+        # A plain `part_of IS NULL` would attract other queries, which would then read the whole index.
+        postgresql_where=text("num_nulls(part_of) = 1"),
+    )
 
 
 def _booking_columns() -> Sequence[Column[object]]:
@@ -103,6 +120,7 @@ bank_credits = Table(
     ),
     # The credits that fund an order: one, or several if a reversed part was credited again. Entries: 1.
     Index("bank_credits_payment_idx", "payment_id", postgresql_where=text("payment_id IS NOT NULL")),
+    _by_day_index("bank_credits"),  # The cut by the bank's day. Entries: 2.
     # Lines of one statement, to close it. Entries: 2 if the bank names the statement.
     Index(
         "bank_credits_statement_idx",
@@ -197,6 +215,7 @@ bank_debits = Table(
         "received_at",
         postgresql_where=text("credit_id IS NULL AND booked_as IS NULL"),
     ),
+    _by_day_index("bank_debits"),  # the cut by the bank's day
     # Lines of one statement.
     Index(
         "bank_debits_statement_idx",

@@ -17,11 +17,11 @@ from accounting.reconciliation.standing_rule_store import (
     named_payment_sql,
     open_minor_sql,
     quoted_orders_sql,
-    utc_day_sql,
 )
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT
 from infra.postgres.arrays import uuid_array
+from infra.postgres.days import utc_day_sql
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from workers.business_keys import OrderKey
 

@@ -116,7 +116,10 @@ def find_prefix_owners(connection: Connection, references: Iterable[str]) -> dic
             text(f"""
                 SELECT given.reference, min(p.shop_id) AS shop_id
                 FROM unnest(CAST(:references AS text[])) AS given(reference)
-                JOIN reference_prefixes AS p ON p.prefix IN ({prefixes_sql("given.reference")})
+                CROSS JOIN LATERAL (
+                    SELECT shop_id FROM reference_prefixes
+                    WHERE prefix = ANY({prefixes_sql("given.reference")}) {FENCE}
+                ) AS p
                 GROUP BY given.reference
             """),
             {"references": sorted(set(references))},

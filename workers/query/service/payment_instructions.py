@@ -22,7 +22,7 @@ _MAX_QR_BYTES: Final = 331
 _REFERENCE: Final = comparable_sql("p.bank_reference")
 _DETAILS: Final = "a.account_key, a.is_iban, a.holder, a.bic, a.bank_code"
 _NEEDS_NO_OWN_ACCOUNT: Final = f"""(terms.accepts_unassigned OR EXISTS (
-    SELECT FROM reference_prefixes WHERE shop_id = p.shop_id AND prefix IN ({prefixes_sql(_REFERENCE)})))"""
+    SELECT FROM reference_prefixes WHERE shop_id = p.shop_id AND prefix = ANY({prefixes_sql(_REFERENCE)})))"""
 
 # Only accounts on which a credit would fund the order `p`, the shop's own first.
 _ACCOUNT: Final = f"""
