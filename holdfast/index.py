@@ -30,6 +30,8 @@ class Index(TypedDict):
     """The modules that declare kinds of action."""
     pages: list[str]
     """The target of each tuple of the console's routes."""
+    displays: list[str]
+    """The target of what each noun adds to the console's shared parts."""
     todo: dict[str, str]
     """The target of each kind of to-do item, by its name."""
 

@@ -45,7 +45,15 @@ def _add_once(table: dict[str, str], words: str, value: str) -> None:
 def _empty_index() -> Index:
     sections = {heading: words.split() for heading, words in _SECTIONS.items()}
     return Index(
-        sections=sections, summaries={}, groups={}, subcommands={}, commands={}, actions=[], pages=[], todo={}
+        sections=sections,
+        summaries={},
+        groups={},
+        subcommands={},
+        commands={},
+        actions=[],
+        pages=[],
+        displays=[],
+        todo={},
     )
 
 
@@ -81,6 +89,8 @@ def build_index() -> Index:
 def _add_to_console(index: Index, target: str, value: object) -> None:
     if target.endswith(":ROUTES"):
         index["pages"].append(target)
+    elif target.endswith(".display:DISPLAY"):
+        index["displays"].append(target)
     elif isinstance(value, TodoKind) and ".todo:" in target:
         _add_once(index["todo"], value.name, target)
 

@@ -10,6 +10,7 @@ from markupsafe import Markup
 
 from accounting.amounts import check_currency, parse_amount
 from holdfast.approvals.catalogue import all_actions
+from holdfast.console.display import all_displays
 from holdfast.console.labels import LABELS, TONES
 from infra.crypto.destinations import mask_iban
 from infra.documents import printable
@@ -38,12 +39,6 @@ _MASKED: Final = re.compile(r"(\w{0,4}…\w{0,4})?")
 _ROW_OR_CELL: Final = re.compile(r'<t([rdh])\b(?: scope="row")?(?: colspan="([0-9])")?')
 # Stored names that the documentation has replaced.
 _TERMS: Final = {"claim": "clawback", "claims": "clawbacks", "claimed": "clawed back", "bound": "limit"}
-_PATHS: Final = {
-    "entry": ("/entry", "bank"),
-    "file": ("/bank/file", ""),
-    "settlement": ("/settlement", "provider"),
-    "shop": ("/shop", ""),
-}
 
 
 def number(amount_minor: int, currency: str) -> str:
@@ -101,8 +96,9 @@ def words(name: str | None) -> str:
 
 
 def label(name: str | None, kind: str = "") -> str:
-    """Return the display name of a stored state or name; `kind` is a key of `LABELS`."""
-    return capitalized(LABELS.get(kind, {}).get(name or "") or LABELS[""].get(name or "") or words(name))
+    """Return the display name of a stored state or name; `kind` is a key of some noun's `labels`."""
+    of_kind = next((display.labels[kind] for display in all_displays() if kind in display.labels), {})
+    return capitalized(of_kind.get(name or "") or LABELS.get(name or "") or words(name))
 
 
 def action_label(name: str) -> str:
@@ -179,6 +175,7 @@ def url(path: str, /, **parameters: object) -> str:
 
 def link_to(what: str, owner: str | None, id_: str) -> str:
     """Link to the page of a record; `owner` is its shop or bank, if it has one."""
-    path, owner_name = _PATHS.get(what, (f"/{what}", "shop"))
+    declared = (display.paths[what] for display in all_displays() if what in display.paths)
+    path, owner_name = next(declared, (f"/{what}", "shop"))
     owner_query: Mapping[str, str | None] = {owner_name: owner} if owner_name else {}
     return url(path, **owner_query, id=id_)

@@ -9,7 +9,7 @@ from datetime import date
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Final, Self
+from typing import Any, Final, Self
 from urllib.parse import parse_qsl
 
 import structlog
@@ -25,19 +25,14 @@ from accounting.actions.fields import FileLimit, RawFile
 from accounting.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
+from holdfast.console.display import all_displays
 from holdfast.console.forms.catalogue import COMMANDS_WITH_FORMS, FormReference, find_form, form_url
 from holdfast.console.identities import UnknownIdentity, read_identities
 from holdfast.console.login_store import SessionLogin
 from holdfast.console.multipart import is_multipart, parse_multipart
 from holdfast.console.sessions import Answer, Session, Sessions
-from holdfast.office.bank.takes import Takes
-from holdfast.office.history.places import explain_place
-from holdfast.office.history.reasons import explain
-from holdfast.office.overview.readings import Readings
-from holdfast.office.payouts.facts import NOT_CHECKED_IN_LISTS, describe_account
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
-from workers.payout.withdrawals.reviews.decisions import summarize
 from workers.query.listing.paging import BadCursor, plan_for_pages
 
 log = structlog.get_logger(__name__)
@@ -67,16 +62,13 @@ _FILTERS: Final = (
     formats.action_label,
     formats.tone,
     formats.grouped,
-    explain,
-    explain_place,
-    describe_account,
-    summarize,
+    *(function for display in all_displays() for function in display.filters),
 )
 _PACKAGE: Final = Path(__file__).parents[1]
 # The console's own templates, and each noun's. They share one namespace.
-TEMPLATE_FOLDERS: Final = (_PACKAGE / "console/templates", *sorted(_PACKAGE.glob("office/*/templates")))
+_FOLDERS: Final = (_PACKAGE / "console/templates", *sorted(_PACKAGE.glob("office/**/templates")))
 TEMPLATES: Final = Environment(
-    loader=FileSystemLoader(TEMPLATE_FOLDERS),
+    loader=FileSystemLoader(_FOLDERS),
     autoescape=True,
     undefined=StrictUndefined,
     finalize=formats.as_text,
@@ -104,7 +96,8 @@ TEMPLATES.globals.update(
     link_to=formats.link_to,
     may_use=_may_use,
     new_token=secrets.token_urlsafe,
-    NOT_CHECKED_IN_LISTS=NOT_CHECKED_IN_LISTS,
+    displays=all_displays(),
+    **{name: value for display in all_displays() for name, value in display.constants.items()},
 )
 
 
@@ -116,8 +109,14 @@ class Console:
         self.exposure = exposure
         self.identities = read_identities(settings)
         self.sessions = sessions or Sessions(settings)
-        self.readings = Readings(settings)
-        self.takes = Takes()
+        self._states: dict[object, Any] = {}
+
+    def state[State](self, kind: Callable[[Settings], State]) -> State:
+        """Return this console's only instance of a class in which pages keep something between requests."""
+        if kind not in self._states:
+            self._states.setdefault(kind, kind(self.settings))
+        state: State = self._states[kind]
+        return state
 
     def cookie_name(self, name: str) -> str:
         """Return a cookie's full name, with any prefix that makes browsers bind it to this exact host."""

@@ -24,7 +24,10 @@ from holdfast.console.web import Console
 from holdfast.gateway.reads import READS
 from holdfast.monitoring.backlog import read_backlogs
 from holdfast.monitoring.gauges import GAUGES
-from holdfast.office.overview.list_pages import LISTS
+from holdfast.office.orders.list_pages import ORDER_LIST
+from holdfast.office.payouts.list_pages import WITHDRAWAL_LIST
+from holdfast.office.refunds.list_pages import DISPUTE_LIST, REFUND_LIST
+from holdfast.office.sellers.list_pages import SELLER_LIST
 from holdfast.office.todo_list import Overdue, all_kinds, find_cases
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
@@ -214,9 +217,10 @@ class Reads:
                 # A download has no last line, so it gets a period.
                 period = {"from": since} if re.search("csv|statement", route.path) else {}
                 yield f"{route.path}?{urlencode(self._records.get(route.path, {}) | period)}"
-        for listed in LISTS:
+        lists = (ORDER_LIST, SELLER_LIST, WITHDRAWAL_LIST, REFUND_LIST, DISPUTE_LIST)
+        for listed in lists:
             yield from (f"/{listed.what}s?state={state}" for state in listed.states)
-        for listed, shop in product(LISTS, ("", self._records["/shop"]["id"])):
+        for listed, shop in product(lists, ("", self._records["/shop"]["id"])):
             yield f"/{listed.what}s?shop={shop}&seller=newcomer"
 
     @contextmanager

@@ -10,12 +10,11 @@ from pydantic.fields import FieldInfo
 
 from accounting.actions.command import BaseCommand
 from accounting.actions.fields import Argument, InputFile, Option, RawFile, ValidationContext
+from accounting.actions.form import Values
 from accounting.amounts import AMOUNT_HELP, Amount, check_currency, parse_amount
 from accounting.errors import BadUsage
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, money, words
-
-Values = Mapping[str, str]
 
 NO_LIMIT: Final = "none"
 # Thousands separators count only before a point: `1,234` may mean a little over one.

@@ -13,14 +13,15 @@ from starlette.responses import Response
 
 from accounting.actions.command import BaseCommand
 from accounting.actions.fields import FileLimit
+from accounting.actions.form import Values
 from accounting.actions.policy import Approval
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
-from holdfast.console.forms.fields import Field, FieldKind, Values, build_command, read_typed
-from holdfast.console.forms.subjects import page_about, read_subject
+from holdfast.console.forms.fields import Field, FieldKind, build_command, read_typed
+from holdfast.console.forms.subjects import IDENTIFIERS, IF_EMPTY, page_about, read_figures
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import Call, PageError, Visit, page, redirect
 from holdfast.office.staff.proposal_lists import BATCH
@@ -37,11 +38,6 @@ _APPROVALS: Final = {
     Approval.TWO_CALLS: _PROPOSAL,
     Approval.TWO_ABOVE_LIMIT: "It takes effect now, unless the amount or your role needs an approver.",
 }
-# Parameters that say which record a form is about. The form shows those that its link gives as plain text.
-_IDENTIFIERS: Final = frozenset(
-    {"shop", "seller", "destination", "withdrawal", "refund", "dispute", "claim", "key_id", "reference"}
-    | {"bank", "entry", "name", "settlement", "line", "file", "id"}
-)
 # The rule under a text table's headings.
 _TABLE_RULE: Final = "──"
 
@@ -63,7 +59,7 @@ class _Filled:
 
     @property
     def back(self) -> str:
-        return page_about(self.form.command, self.values)
+        return page_about(self.form, self.values)
 
     def link(self, **more: str) -> str:
         return url(f"/actions/{self.name}", **self.fixed, **more)
@@ -94,7 +90,7 @@ def _read_form(visit: Visit) -> _Filled:
     fixed = {
         field.name: linked[field.name]
         for field in fields
-        if field.name in {*_IDENTIFIERS, *form.fixed}
+        if field.name in {*IDENTIFIERS, *form.fixed}
         and field.name in linked
         and field.kind is not FieldKind.FLAG
     }
@@ -103,15 +99,8 @@ def _read_form(visit: Visit) -> _Filled:
     if "currency" in values:
         values["currency"] = values["currency"].upper()
     with visit.reading() as connection:
-        subject = read_subject(connection, form.command, values)
-    fields = [
-        replace(field, choices=subject.sellers) if field.kind is FieldKind.PARTS else field
-        for field in fields
-    ]
-    fields = [
-        replace(field, choices=subject.destinations) if field.name == "destination" else field
-        for field in fields
-    ]
+        figures = read_figures(connection, form, values)
+    fields = [replace(field, choices=figures.choices.get(field.name, field.choices)) for field in fields]
     values = {
         input_name: typed.get(input_name, "").strip() for field in fields for input_name in field.inputs
     } | values
@@ -120,8 +109,8 @@ def _read_form(visit: Visit) -> _Filled:
         fields=fields,
         fixed=fixed,
         values=values,
-        facts=subject.facts,
-        currency=values.get("currency", subject.currency),
+        facts=[*figures.facts],
+        currency=values.get("currency", figures.currency),
     )
 
 
@@ -136,7 +125,7 @@ def _show(visit: Visit, filled: _Filled, problem: str = "") -> Response:
         fields=[field for field in filled.fields if field.name not in filled.fixed],
         values=filled.values,
         target=filled.link(),
-        back=filled.back if filled.fixed else page_about(filled.form.command, {}),
+        back=filled.back if filled.fixed else page_about(filled.form, {}),
         facts=[*identifiers, *filled.facts],
         problem=capitalized(filled.form.reword(problem)),
     )
@@ -196,7 +185,7 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
 
 def _implied(filled: _Filled) -> Pairs:
     """Return what empty fields mean, where that widens or decides the action."""
-    meanings = {"shop": "All shops", "seller": "All sellers", "parts": "Nothing"}
+    meanings = IF_EMPTY | {field.name: "Nothing" for field in filled.fields if field.kind is FieldKind.PARTS}
     return [
         (field.label, meanings[field.name])
         for field in filled.fields

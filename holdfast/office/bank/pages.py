@@ -16,6 +16,7 @@ from banks.iso20022.payments.take_store import find_stopped_takes
 from holdfast.console.web import PageError, Visit, page
 from holdfast.office.bank.by_hand import find_payments_to_take
 from holdfast.office.bank.files.signing import find_file_to_sign, find_open_debit
+from holdfast.office.bank.takes import Takes
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.query.listing.paging import Page
 from workers.query.receipts.settlements import find_open_lines, find_settlements
@@ -41,7 +42,7 @@ def show_bank(visit: Visit) -> Response:
             "bank",
             is_by_hand=find_days_by_hand(connection) is not None,
             to_take=find_payments_to_take(connection),
-            has_takes=bool(visit.console.takes.of(visit.session.login)),
+            has_takes=bool(visit.console.state(Takes).of(visit.session.login)),
             pauses=find_pauses(connection),
             stopped_takes=find_stopped_takes(connection),
             data_loss_stops=find_data_loss_stops(connection),

@@ -5,12 +5,13 @@ import time
 
 from banks.iso20022.payments.request_store import ANSWER_SECONDS
 from holdfast.office.bank.taking import SentRequest
+from infra.settings import Settings
 
 
 class Takes:
     """By login, so that they outlast a session, but not this process. Thread-safe."""
 
-    def __init__(self) -> None:
+    def __init__(self, _settings: Settings) -> None:
         self._lock = threading.Lock()
         self._takes: list[tuple[str, SentRequest]] = []
 

@@ -11,6 +11,7 @@ from banks.iso20022.payments.file_store import find_file_payments
 from holdfast.console.web import PageError, Visit, page, redirect
 from holdfast.office.bank.files.signing import can_show_payees, find_file_to_sign
 from holdfast.office.bank.files.take_commands import ShowPayees, TakePayments
+from holdfast.office.bank.takes import Takes
 from holdfast.office.bank.taking import send_request
 from workers.payout.gate.store import find_open_transfers_by_id
 
@@ -22,13 +23,13 @@ def take(visit: Visit) -> Response:
     visit.require_enforced_logins()
     sent = send_request(visit.act(), TakePayments())
     # Before the wait, so that the files are not lost with this response.
-    visit.console.takes.add(visit.session.login, sent)
+    visit.console.state(Takes).add(visit.session.login, sent)
     sent.wait(visit.session.engine, _WAIT_SECONDS)
     return redirect("/bank/taken")
 
 
 def show_taken(visit: Visit) -> Response:
-    takes = visit.console.takes.of(visit.session.login)
+    takes = visit.console.state(Takes).of(visit.session.login)
     with visit.reading() as connection:
         progress = [sent.progress(connection) for sent in takes]
         file_ids = [sent.files(connection) for sent in takes]
@@ -46,7 +47,7 @@ def download(visit: Visit) -> Response:
     """It is a POST, so that no link, prefetch or restored tab makes another copy."""
     file = visit.need("id")
     with visit.reading() as connection:
-        for sent in visit.console.takes.of(visit.session.login):
+        for sent in visit.console.state(Takes).of(visit.session.login):
             if "finance" in visit.operator.roles and file in sent.files(connection):
                 opened = sent.open_file(connection, file)
                 headers = {"Content-Disposition": f'attachment; filename="{opened.name}"'}

@@ -72,7 +72,7 @@ class AddProvider(Command):
     policy = Policy("provider add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
     example = "acme-stripe --shop acme --format stripe --payer-account IE29AIBK93115212345678"
     button = "register the provider"
-    form = Form("Add or change a payment provider", labels={"name": "Provider"})
+    form = Form("Add or change a payment provider", labels={"name": "Provider"}, page="/bank")
 
     name: _ProviderArgument
     shop: fields.ShopOption

@@ -18,6 +18,7 @@ from accounting.cards.orders import CardOrder
 from accounting.errors import CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from holdfast.office.cards.actions import CARD_ORDER_CORRECTED, LOSS_ASSIGNED, LOSS_DISMISSED, LOSS_WITHDRAWN
+from holdfast.office.cards.forms import read_splits
 from holdfast.office.orders.shop_decisions import valid_event
 from ledger.cards.division import decide_position
 from ledger.cards.matching import match_deductions
@@ -51,7 +52,7 @@ class CorrectCardOrder(Command):
     policy = Policy("provider correct", Approval.TWO, "correcting a card order")
     example = "acme o-1 --why 'ticket 4711'"
     button = "correct the card order"
-    form = Form("Correct an overcharged card order")
+    form = Form("Correct an overcharged card order", page="/bank")
 
     shop: fields.ShopArgument
     order: Annotated[fields.Order, Argument("ORDER", "The order's id.")]
@@ -151,7 +152,7 @@ class AssignLoss(_LossCommand):
     policy = Policy("loss assign", Approval.TWO, "assigning a loss")
     example = "acme dp_1 --order o-1 --part 's-1=60.00 EUR' --why 'ticket 4711'"
     button = "assign the loss"
-    form = Form("Assign a card order's loss", labels={"loss": "Case", "parts": "Take"})
+    form = Form("Assign a card order's loss", labels={"loss": "Case", "parts": "Take"}, figures=read_splits)
 
     parts: Annotated[
         fields.Parts,

@@ -7,7 +7,6 @@ from sqlalchemy import Connection
 from starlette.responses import Response
 
 from holdfast.console.formats import action_label, words
-from holdfast.console.forms.figure_store import find_refundable_shares
 from holdfast.console.web import PageError, Visit, page
 from holdfast.office.history.bank_trail import locate_instruction, trace_entry, trace_transfer
 from holdfast.office.history.headlines import describe_share, headline, payout_state
@@ -17,6 +16,7 @@ from holdfast.office.history.withdrawal_history import trace_shop_payout, trace_
 from holdfast.office.payouts.facts import read_warning_facts
 from holdfast.office.payouts.resolvable_transfers import find_resolvable
 from holdfast.office.refunds.decision_store import find_next_refund_id
+from holdfast.office.refunds.form_store import find_refundable_shares
 from holdfast.office.suspense.lists import SuspenseFilter, sum_suspense
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.query.listing.lists import ListFilter

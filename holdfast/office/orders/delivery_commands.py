@@ -17,6 +17,7 @@ from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from holdfast.office.orders.actions import DELIVERY_RECORDED
 from holdfast.office.orders.delivery_store import UndeliveredShare, find_undelivered_shares
+from holdfast.office.orders.forms import order_page
 from ledger.ids import OrderId, key_id
 from ledger.states import HoldState
 from workers.escrow.disputes import store
@@ -45,6 +46,7 @@ class RecordDeliveries(Command):
         "Record that the buyers have their goods, if the shop does not report it. A full protection period"
         " starts at the approval, and the sellers are paid after it. A delivery cannot be undone.",
         labels={"order": "Orders"},
+        page=order_page,
     )
 
     shop: fields.ShopArgument

@@ -31,6 +31,7 @@ class PauseReleases(Command):
         "Pause releases",
         "No hold is released until releases are resumed. Use it while a shop cannot send disputes."
         " Without a shop, it applies to all shops.",
+        page="/shops",
     )
 
     shop: fields.OptionalShopOption = None
@@ -60,7 +61,9 @@ class ResumeReleases(EndsStop):
     button = "resume releases"
     may_change = frozenset({"due_holds"})
     form = Form(
-        "Resume releases", "Releases wait as long again as the pause lasted, but at most one protection day."
+        "Resume releases",
+        "Releases wait as long again as the pause lasted, but at most one protection day.",
+        page="/shops",
     )
 
     shop: fields.OptionalShopOption = None

@@ -18,7 +18,7 @@ from holdfast.office.overview.figures import (
     find_bank_checks,
     read_totals,
 )
-from holdfast.office.overview.readings import Reading
+from holdfast.office.overview.readings import Reading, Readings
 from holdfast.office.todo_list import COUNT_AT_MOST, Overdue, Task, all_kinds, find_cases, find_tasks
 
 # Without the exporter only the metrics stop, and not every installation collects them.
@@ -33,7 +33,7 @@ def _overdue(visit: Visit) -> Overdue:
 
 
 def show_overview(visit: Visit) -> Response:
-    reading = visit.console.readings.latest(visit.session.engine)
+    reading = visit.console.state(Readings).latest(visit.session.engine)
     with visit.reading() as connection:
         totals = read_totals(connection, reading.incoming if reading else IncomingParts())
         tasks = find_tasks(connection, _overdue(visit))

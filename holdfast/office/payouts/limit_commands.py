@@ -18,6 +18,7 @@ from accounting.amounts import Amount, common_currency, money
 from accounting.errors import BadUsage
 from accounting.journal.postings import SellerCurrency
 from holdfast.office.payouts.actions import WITHDRAWAL_LIMITS_CHANGED
+from holdfast.office.payouts.forms import read_seller_limits, read_shop_limits
 from holdfast.office.payouts.terms_changes import TermsChange, lock_change, show_terms
 from ledger.money import BASIS_POINTS
 from workers.payout.schedules.store import find_scheduling_shops
@@ -188,7 +189,7 @@ class ChangeShopLimits(_ChangeLimits):
     policy = Policy("shop limits", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, remark=" to raise them")
     example = "acme --per-day '50000.00 EUR'"
     button = "change the shop's limits"
-    form = Form("Change a shop's withdrawal limits", _LIMITS_TEXT)
+    form = Form("Change a shop's withdrawal limits", _LIMITS_TEXT, figures=read_shop_limits)
 
     @property
     def key(self) -> store.LimitKey:
@@ -220,6 +221,7 @@ class ChangeSellerLimits(_ChangeLimits):
         f"{_LIMITS_TEXT} The holdback cannot be withdrawn: it is the larger of the amount and the share."
         " For one seller, 0 replaces the shop's minimum or holdback, and “none” returns to it.",
         labels={"holdback_bps": "Holdback share (basis points)", "clear": "Clear the limits"},
+        figures=read_seller_limits,
     )
 
     seller: Annotated[

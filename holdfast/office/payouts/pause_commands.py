@@ -46,6 +46,7 @@ class PausePayouts(Command):
         "No new transfer is sent to the bank until payouts are resumed. Withdrawals are still accepted."
         " Without a shop, it applies to all shops.",
         name="pause",
+        page="/bank",
     )
 
     shop: fields.OptionalShopOption = None
@@ -81,7 +82,9 @@ class ResumePayouts(EndsStop):
     may_change = frozenset(
         {"ready_transfers", "unknown_transfers", "ready_refunds", "unknown_refunds", "leaving"}
     )
-    form = Form("Resume payouts", name="resume", labels={"shortfall": "End the pause for a shortfall"})
+    form = Form(
+        "Resume payouts", name="resume", labels={"shortfall": "End the pause for a shortfall"}, page="/bank"
+    )
 
     shop: fields.OptionalShopOption = None
     shortfall: Annotated[

@@ -34,6 +34,7 @@ from holdfast.office.payouts.actions import (
     SHOP_PAYOUT_PROPOSED,
     SHOP_PAYOUT_REJECTED,
 )
+from holdfast.office.payouts.forms import read_payable
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
@@ -111,6 +112,7 @@ class ProposeShopPayout(_ShopPayoutCommand):
         "Nothing moves until a second operator approves.",
         name="shop-payout",
         labels={"reference": "Payout id", "source": "Pay from", "destination": "Account"},
+        figures=read_payable,
     )
 
     source: Annotated[

@@ -18,6 +18,7 @@ from accounting.amounts import AMOUNT_HELP, Amount, money
 from accounting.cards.order_store import find_orders
 from accounting.errors import BadUsage, CommandFailed, NotYet
 from accounting.journal.unit_of_work import UnitOfWork
+from holdfast.office.orders.forms import order_page
 from holdfast.office.orders.shop_decisions import (
     DecisionForShop,
     as_event,
@@ -27,6 +28,7 @@ from holdfast.office.orders.shop_decisions import (
 )
 from holdfast.office.refunds import decision_store as operator_store
 from holdfast.office.refunds.actions import DISPUTE_RESOLVED, REFUND_REQUESTED
+from holdfast.office.refunds.forms import disputes_page, read_dispute, read_refundable_order
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from ledger.cards.cases import Case
@@ -252,6 +254,8 @@ class ResolveDispute(_RefundingDecision):
         "The buyer gets the refunds, and the sellers keep the rest. Leave them empty to refund nothing. If"
         " the shop decides first, its decision counts.",
         omit=("fees",),
+        figures=read_dispute,
+        page=disputes_page,
     )
 
     dispute: Annotated[fields.ExternalId, Argument("DISPUTE", "The dispute's id.")]
@@ -335,6 +339,8 @@ class RequestRefund(_RefundingDecision):
         labels={"refund": "Refund id"},
         omit=("fees",),
         fixed=("order",),
+        figures=read_refundable_order,
+        page=order_page,
     )
 
     refund: Annotated[

@@ -7,10 +7,10 @@ from typing import Final
 from starlette.responses import Response
 
 from banks.iso20022.payments.file_store import find_origin
-from holdfast.console.forms.figure_store import find_waiting_settlements
 from holdfast.console.web import Visit, page
 from holdfast.office.bank.files.payer_commands import ShowPayer
 from holdfast.office.suspense.lists import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
+from holdfast.office.suspense.waiting_settlements import find_waiting_settlements
 from workers.query.listing.paging import page_of
 from workers.query.records.orders import recent_since
 from workers.query.shops.deposits import find_missing_deposits

@@ -18,6 +18,7 @@ from accounting.amounts import Amount, money
 from accounting.day_close.checks import OPENING_BALANCE_NOTE
 from accounting.errors import BadUsage, CommandFailed
 from banks.iso20022.calendar_store import find_calendar, find_days_by_hand
+from holdfast.office.bank.accounts.forms import read_account_currency
 from holdfast.office.bank.actions import (
     BANK_ACCOUNT_ADDED,
     BANK_ACCOUNT_ENDED,
@@ -200,7 +201,7 @@ class AssignCash(_AccountCommand):
     policy = Policy("bank account assign", Approval.TWO, "assigning cash")
     example = "house DE89370400440532013000 --amount '1250.00 EUR' --id opening --why 'ticket 4711'"
     button = "assign the cash"
-    form = Form("Attribute cash to a bank account")
+    form = Form("Attribute cash to a bank account", figures=read_account_currency, page="/bank")
 
     amount: Annotated[fields.PositiveAmount, fields.amount_option("The amount, in the account's currency.")]
     id_: Annotated[fields.ExternalId, Option("--id", help="Your idempotency key for this assignment.")]
@@ -248,6 +249,7 @@ class ConfirmQuietDays(_AccountCommand):
         "Check in your online banking that the account had no entries since its last statement. If it had"
         " any, a later export still books them.",
         labels={"through": "Up to and including"},
+        page="/bank",
     )
 
     through: Annotated[fields.Day, Option(metavar="DAY", help="The last day without entries.")]

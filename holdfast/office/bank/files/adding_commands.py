@@ -41,6 +41,7 @@ class AddBankFiles(Command):
         "Export it from your online banking, up to yesterday. Days that Holdfast already has are not booked"
         " twice.",
         labels={"upload": "File"},
+        page="/bank",
     )
     confirms_warnings = True
     extra_seconds = PATIENCE_SECONDS

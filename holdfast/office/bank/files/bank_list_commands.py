@@ -13,7 +13,7 @@ from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
-from accounting.actions.form import Form
+from accounting.actions.form import Figures, Form, Values
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -42,6 +42,11 @@ class _Figures:
         return f"{files} for {' and '.join(amounts)}" if amounts else files
 
 
+def _read_period(connection: Connection, _values: Values) -> Figures:
+    period = find_list_period(connection)
+    return Figures([("Period", f"All files received {period}")] if period else [])
+
+
 class ConfirmBankList(Command):
     """
     End the doubt after a data loss with the count and total of the bank's payment files.
@@ -66,6 +71,8 @@ class ConfirmBankList(Command):
             "received": "Payments of missing files",
             "not_received": "Files that the bank lacks",
         },
+        figures=_read_period,
+        page="/bank",
     )
     # Stored data: a proposal of 0.13 names no period, and had a shorter one.
     may_change = frozenset({"period", "submitted_but_not_listed"})

@@ -33,6 +33,7 @@ from holdfast.office.shops.collection.commands import (
     PrefixOption,
     refuse_second_with_neither,
 )
+from holdfast.office.shops.terms.forms import read_terms
 from holdfast.office.shops.terms.passkeys import set_passkey_term
 from holdfast.office.shops.terms.stops import stop_of_terms
 from holdfast.office.shops.terms.verification import Requirement, set_requirement
@@ -452,6 +453,7 @@ class UpdateShop(SetTerms):
         "An empty field keeps its value, and money already in escrow keeps its terms.",
         name="shop-terms",
         omit=("prefix", "account", "bank", "grace_days"),
+        figures=read_terms,
     )
 
     def prepare(self, session: CommandSession) -> None:

@@ -11,8 +11,8 @@ import pytest
 
 from holdfast.console import downloads
 from holdfast.console.formats import number
+from holdfast.office import record_lists as lists
 from holdfast.office.books import pages as reports
-from holdfast.office.overview import list_pages as lists
 from tests.integration.holdfast.console.books import SHOP, an_order
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.child_processes import wait_until

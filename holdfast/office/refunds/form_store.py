@@ -1,44 +1,14 @@
-"""Figures that the console shows beside a form, or uses to offer one."""
+"""SQL for the figures beside the forms of refunds and disputes."""
 
-from collections.abc import Collection
 from typing import NamedTuple
 
-from sqlalchemy import BigInteger, Connection, func, literal_column, select, text
+from sqlalchemy import BigInteger, Connection, literal_column, select, text
 
 from accounting.facts import is_open_hold_sql, left_of_hold_sql, left_of_refund_sql
-from accounting.reconciliation.settlement_store import awaits_bank_entry_sql
-from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds
+from infra.postgres.tables import dispute_holds, disputes, holds, refunds
 from ledger.ids import ShopId
-from ledger.references import comparable
 from ledger.states import HoldState
 from workers.escrow.clawbacks.store import find_released_share
-from workers.query.shops.shop_list import find_shops
-
-
-def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[str]) -> dict[str, int]:
-    """Return the total of these orders by currency, in minor units."""
-    of = payments.c
-    query = (
-        select(of.currency, func.sum(of.amount_minor))
-        .where(of.shop_id == shop_id, of.order_id.in_(order_ids), of.state == "received")
-        .group_by(of.currency)
-    )
-    return {currency: int(total) for currency, total in connection.execute(query)} if order_ids else {}
-
-
-class Split(NamedTuple):
-    seller_id: str
-    currency: str
-    amount_minor: int
-
-
-def find_splits(connection: Connection, shop_id: ShopId, order_id: str) -> list[Split]:
-    query = (
-        select(*holds.c["seller_id", "currency", "amount_minor"])
-        .join_from(payments, holds, holds.c.payment_id == payments.c.payment_id)
-        .where(payments.c.shop_id == shop_id, payments.c.order_id == order_id)
-    )
-    return [Split(**row._asdict()) for row in connection.execute(query.order_by(holds.c.seller_id))]
 
 
 class RefundableShare(NamedTuple):
@@ -105,36 +75,3 @@ def find_refund(connection: Connection, shop_id: ShopId, origin: str, refund_id:
     )
     row = connection.execute(query.filter_by(shop_id=shop_id, origin=origin, refund_id=refund_id)).first()
     return None if row is None else OpenRefund(**row._asdict())
-
-
-def find_terms(connection: Connection, shop_id: ShopId) -> dict[str, object] | None:
-    """Return a shop's terms as commands print them; None if it is not registered."""
-    return next((shop.reported() for shop in find_shops(connection, shop_id)), None)
-
-
-class WaitingSettlement(NamedTuple):
-    provider: str
-    settlement_id: str
-    bank_id: str
-    net_minor: int
-    currency: str
-
-
-def find_waiting_settlements(
-    connection: Connection, amounts_minor: Collection[int]
-) -> list[WaitingSettlement]:
-    """Return the settlements that lack only a bank entry, a credit or debit of one of these amounts."""
-    query = f"""
-        SELECT s.provider, s.settlement_id, s.bank_id, s.net_minor, s.currency
-        FROM settlements AS s JOIN providers AS v USING (provider)
-        WHERE {awaits_bank_entry_sql("s", "v")} AND abs(s.net_minor) = ANY(CAST(:amounts AS bigint[]))
-        ORDER BY s.received_at
-    """
-    rows = connection.execute(text(query), {"amounts": [*amounts_minor]})
-    return [WaitingSettlement(**row._asdict()) for row in rows]
-
-
-def find_account_currency(connection: Connection, bank_id: str, account: str) -> str | None:
-    query = select(bank_accounts.c.currency).filter_by(bank_id=bank_id, account_key=comparable(account))
-    currency: str | None = connection.scalar(query)
-    return currency
