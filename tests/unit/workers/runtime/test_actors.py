@@ -117,7 +117,8 @@ def test_pool_docstring_lists_its_tables_and_only_existing_events_and_files(pool
 
 
 @pytest.mark.parametrize(
-    ("heading", "folder"), [("The workers", "workers"), ("The read model", "workers/query")]
+    ("heading", "folder"),
+    [("The workers", "workers"), ("The read model", "workers/query"), ("The back office", "holdfast/office")],
 )
 def test_the_architecture_page_names_every_folder_of_the_workers(heading, folder):
     checkout = Path(__file__).parents[4]
