@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple
 
 from sqlalchemy import (
     Connection,
@@ -19,6 +19,7 @@ from sqlalchemy import (
     text,
 )
 
+from holdfast.sellers.account_choice import PayoutOutcome
 from infra.postgres.tables import (
     destinations,
     holds,
@@ -30,13 +31,14 @@ from infra.postgres.tables import (
 )
 from ledger.postings import RELEASES
 from ledger.states import HoldState, Purpose, TransferState, WithdrawalState
+from schemas.reasons import Reason
 from workers.payout.identity.links.store import LiveLink
 from workers.query.listing.paging import Page, plan_for_pages, read_page
 from workers.query.sellers.held_sales import HELD_SALE_COLUMNS
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of, of_order
 
 _PAGE_SIZE: Final = 20
-# Notices are looked for among this many of a seller's latest payouts.
+# Notices and the choice of an account rest on this many of a seller's latest payouts.
 _RECENT_PAYOUTS: Final = 100
 _NAMED_FROZEN_ORDERS: Final = 10
 # As text, so that the partial indexes apply.
@@ -238,17 +240,25 @@ def find_unpaid_payouts(connection: Connection, link: LiveLink) -> Sequence[RowM
     return connection.execute(query).mappings().all()
 
 
-def find_last_paid_account(connection: Connection, link: LiveLink, currency: str) -> str | None:
-    """Return the destination of the latest payout in a currency that the bank made and did not return."""
+def find_payout_outcomes(connection: Connection, link: LiveLink) -> list[PayoutOutcome]:
+    """Return how the recent payouts ended. One that failed for a debt says nothing about its account."""
     w = withdrawals.c
     t = transfers.c
     query = (
-        select(w.destination_id)
+        select(
+            w.destination_id,
+            w.currency,
+            (t.state == TransferState.SETTLED.value).label("has_arrived"),
+            func.coalesce(t.ended_at, w.reserved_at).label("known_at"),
+        )
         .join(transfers, t.payout_id == w.payout_id)
-        .where(w.shop_id == link.shop_id, w.seller_id == link.seller_id, w.currency == currency)
-        .where(w.reserved_at.is_not(None), t.state == TransferState.SETTLED.value)
+        .where(w.shop_id == link.shop_id, w.seller_id == link.seller_id, w.reserved_at.is_not(None))
+        .where(t.state.in_((TransferState.SETTLED.value, *_UNDONE)))
+        .where(t.reason.is_distinct_from(Reason.INSUFFICIENT_FUNDS.value))
+        .order_by(w.reserved_at.desc())
+        .limit(_RECENT_PAYOUTS)
     )
-    return cast("str | None", connection.scalar(query.order_by(w.reserved_at.desc()).limit(1)))
+    return [PayoutOutcome(**row._asdict()) for row in connection.execute(query)]
 
 
 class Stops(NamedTuple):

@@ -7,7 +7,7 @@ response depends on a silent freeze, and none has text that an operator or a ban
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from http import HTTPStatus
 from itertools import count, islice
 from typing import Any, Final
@@ -20,6 +20,7 @@ from accounting.journal.postings import SellerCurrency
 from holdfast.gateway.problems import Problem, invalid
 from holdfast.gateway.responses import json_response
 from holdfast.sellers import store
+from holdfast.sellers.account_choice import PayoutOutcome, find_failing_accounts, suggest_account
 from holdfast.sellers.requests import disclosed
 from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
@@ -38,7 +39,7 @@ from workers.payout.identity.links.store import LiveLink
 from workers.payout.identity.passwords.decisions import is_locked, may_enrol_again, name_lock
 from workers.payout.identity.passwords.reset_request_store import find_latest
 from workers.payout.identity.verification.store import find_verification
-from workers.payout.schedules.decisions import Schedule
+from workers.payout.schedules.decisions import Recurrence, Schedule, utc_date
 from workers.payout.schedules.store import find_active, find_scheduling_shops, list_schedules
 from workers.payout.withdrawals.decisions import cooling_off_until
 from workers.payout.withdrawals.limit_store import read_available
@@ -147,6 +148,12 @@ def show_overview(visit: Visit) -> Response:
     link = visit.link
     enrolment = store.find_enrolment(visit.connection, visit.link)
     keys = find_own_public_keys(visit.connection)["keys"]
+    outcomes = store.find_payout_outcomes(visit.connection, link)
+    accounts = [] if enrolment is None else list(_describe_accounts(visit, enrolment, outcomes))
+    balances = [
+        balance | _describe_held(visit, balance) | _describe_choice(accounts, outcomes, balance["currency"])
+        for balance in describe_balances(visit)
+    ]
     return json_response(
         {
             "shop": {"id": link.shop_id, "name": link.shop_name, "return_url": link.return_url},
@@ -156,13 +163,23 @@ def show_overview(visit: Visit) -> Response:
             "sealing_key": next(key for key in keys if key["use"] == KeyUse.SEAL),
             "password": None if enrolment is None else _describe_password(visit, enrolment),
             "passkey": _describe_passkey(visit),
-            "accounts": [] if enrolment is None else list(_describe_accounts(visit, enrolment)),
+            "accounts": accounts,
+            "has_waiting_change": store.has_waiting_change(visit.connection, link),
             "verification": find_verification(visit.connection, link.shop_id, link.seller_id),
-            "balances": [balance | _describe_held(visit, balance) for balance in describe_balances(visit)],
+            "balances": balances,
             "may_schedule": bool(find_scheduling_shops(visit.connection, [link.shop_id])),
             "schedules": list(describe_schedules(visit)),
+            "paydays": _describe_paydays(utc_date(visit.now)),
         }
     )
+
+
+def _describe_choice(
+    accounts: Sequence[Document], outcomes: Sequence[PayoutOutcome], currency: str
+) -> Document:
+    usable = [account for account in accounts if not (account["is_closed"] or account["is_by_operators"])]
+    added_at = {account["id"]: account["added_at"] for account in usable}
+    return {"suggested_account_id": suggest_account(added_at, outcomes, currency)}
 
 
 def _describe_held(visit: Visit, balance: Document) -> Document:
@@ -191,6 +208,7 @@ def _describe_password(visit: Visit, enrolment: store.Enrolment) -> Document:
     locked = is_locked(locked_until=enrolment.locked_until, locked_by_failures=for_good, now=now)
     is_reset = may_enrol_again(password_reset_until=enrolment.password_reset_until, now=now)
     return {
+        "set_at": enrolment.password_changed_at,
         "is_locked": locked,
         "locked_until": enrolment.locked_until if locked and not for_good else None,
         "attempts_left": next(more for more in count(1) if name_lock(failures + more)),
@@ -207,7 +225,10 @@ def _describe_passkey(visit: Visit) -> Document | None:
     return state._asdict() | {"origin": visit.origin} if state.is_required or state.id else None
 
 
-def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Document]:
+def _describe_accounts(
+    visit: Visit, enrolment: store.Enrolment, outcomes: Sequence[PayoutOutcome]
+) -> Iterator[Document]:
+    failing = find_failing_accounts(outcomes)
     outages = find_outage_waits(visit.connection)
     for account in list_destination_statuses(visit.connection, visit.link.shop_id, visit.link.seller_id):
         until = cooling_off_until(
@@ -224,6 +245,7 @@ def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Doc
             "added_at": account.added_at,
             "is_closed": account.closed_at is not None,
             "is_by_operators": account.is_by_operators,
+            "is_failing": account.destination_id in failing,
             "cooling_until": until if until is not None and visit.now < until else None,
         }
 
@@ -252,7 +274,6 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
             "in_payout": balance.in_payout,
             "owed": balance.owed,
             "holdback": _describe_holdback(visit, balance.currency, conditions[key]),
-            "last_account_id": store.find_last_paid_account(visit.connection, visit.link, balance.currency),
         }
 
 
@@ -309,6 +330,15 @@ def describe_schedules(visit: Visit) -> Iterator[Document]:
             "end_reason": schedule.end_reason,
             "ended_at": schedule.ended_at,
         }
+
+
+def _describe_paydays(today: date) -> Document:
+    """Return the first payday of each schedule that could be saved now; the lists begin with day 1."""
+    return {
+        "today": today,
+        "weekly": [Recurrence("weekly", day).first_from(today) for day in range(1, 8)],
+        "monthly": [Recurrence("monthly", day).first_from(today) for day in range(1, 32)],
+    }
 
 
 def _find_run_wait(visit: Visit, schedule: Schedule) -> RunWait | None:

@@ -1,5 +1,7 @@
 """What sellers type, and the steps of a sale and a withdrawal, for tests in a browser."""
 
+from contextlib import contextmanager
+
 from playwright.sync_api import expect
 
 from tests.workflow_support import canaries
@@ -10,6 +12,8 @@ SECRET = canaries.plant("cafe\u0301 au lait 提现")
 SECRET_COMPOSED = canaries.plant("caf\u00e9 au lait 提现")
 WRONG = "incorrect horse"
 IBAN = "DE89370400440532013000"
+# Each reading of the clock is half a minute later, so the page sends once and then stops waiting.
+IMPATIENT = "() => { let now = 0; performance.now = () => now += 30_000 }"
 
 
 def sell(shop, seller, amount):
@@ -17,6 +21,22 @@ def sell(shop, seller, amount):
     shop.send_event("order.paid", order)
     shop.wait_for_event("order.held", order_id=order["order_id"])
     return order
+
+
+@contextmanager
+def losing(phone, what):
+    """Lose each "request" on its way, or each "answer"."""
+
+    def lose(route):
+        if what == "answer":
+            route.fetch()
+        route.abort()
+
+    phone.tab.evaluate(IMPATIENT)
+    phone.tab.route("**/api/requests", lose)
+    yield
+    phone.tab.unroute("**/api/requests")
+    phone.tab.evaluate("delete performance.now")
 
 
 def review(phone, typed):

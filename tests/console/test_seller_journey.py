@@ -20,6 +20,7 @@ from tests.console.seller_steps import (
     SECRET_COMPOSED,
     WRONG,
     confirm,
+    losing,
     review,
     sell,
     withdraw_and_be_paid,
@@ -202,6 +203,34 @@ def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(
     assert withdrawals_of(system, seller) in ([(3_000, "accepted")], [(4_000, "accepted")])
 
 
+@pytest.mark.parametrize(
+    ("lost", "reloads", "language"),
+    [
+        ("answer", False, "en"),
+        pytest.param("answer", True, "en", marks=pytest.mark.release),
+        pytest.param("request", False, "de", marks=pytest.mark.release),
+        pytest.param("request", True, "zh", marks=pytest.mark.release),
+    ],
+)
+def test_account_that_is_sent_again_is_added_once(open_tab, page, shop, *, lost, reloads, language):
+    seller = fresh("s")
+    shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller))
+    phone = Phone(open_tab, page.url, page.a_link(shop, seller, locale=language), language)
+    phone.sees("balance.title")
+    phone.open("/accounts/add", "accounts.add")
+    phone.enter_iban("Ada Seller", "NL91 ABNA 0417 1643 00")
+    with losing(phone, lost):
+        phone.submit("accounts.add", PASSWORD)
+        expect(phone.tab.locator(".outcome .notice.wait")).to_be_visible()
+    if reloads:
+        phone.tab.reload()
+        phone.sees("unanswered.sent")
+        phone.check("46-unanswered-account")
+    phone.control("unanswered.check" if reloads else "accounts.add").click()
+    phone.sees("accounts.was_added")
+    expect(phone.tab.locator(".rows .title")).to_have_text(["DE89…3000", "NL91…4300"])
+
+
 @pytest.mark.release
 def test_enrolment_delayed_by_a_message_replay_is_shown_as_waiting(open_tab, system, page, shop):
     phone = Phone(open_tab, page.url, page.a_link(shop, fresh("s")))
@@ -224,7 +253,7 @@ def test_enrolment_delayed_by_a_message_replay_is_shown_as_waiting(open_tab, sys
             "() => { const now = performance.now.bind(performance); performance.now = () => now() + 6e4 }"
         )
         expect(phone.tab.locator(".outcome .notice.wait")).to_have_text(
-            phone.text_pattern("failure.unanswered")
+            phone.text_pattern("unanswered.repeat")
         )
         phone.check("44-waiting-form")
         phone.open("/", "balance.title")

@@ -3,7 +3,6 @@
 import re
 import secrets
 import uuid
-from contextlib import contextmanager
 
 import pytest
 from playwright.sync_api import expect
@@ -11,7 +10,7 @@ from playwright.sync_api import expect
 from schemas.fields import MAX_PASSKEY_LENGTH
 from tests.console.passkey_providers import KEEPS_ATTESTATION, NEEDS_RP_ID, NEEDS_SHORT_NAMES, WEB_VIEW
 from tests.console.seller_browser import CATALOGUES, Authenticator, Phone
-from tests.console.seller_steps import IBAN, SECRET, WRONG, sell, withdraw_and_be_paid
+from tests.console.seller_steps import IBAN, SECRET, WRONG, losing, sell, withdraw_and_be_paid
 from tests.workflow_support.outsider import PASSWORD, fresh
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.seller_page import serving_page, visitor
@@ -43,8 +42,6 @@ ONLY_ALGORITHM = """wanted => {
         return made;
     };
 }"""
-# Each reading of the clock is half a minute later, so the page sends once and then stops waiting.
-IMPATIENT = "() => { let now = 0; performance.now = () => now += 30_000 }"
 
 
 @pytest.fixture(scope="module")
@@ -113,22 +110,6 @@ def reset(system, shop, seller, phone):
     system.holdfast(*command, "--by", "cy")
     phone.open("/password", "reset.title")
     phone.choose_password(SECRET)
-
-
-@contextmanager
-def losing(phone, what):
-    """Lose each "request" on its way, or each "answer"."""
-
-    def lose(route):
-        if what == "answer":
-            route.fetch()
-        route.abort()
-
-    phone.tab.evaluate(IMPATIENT)
-    phone.tab.route("**/api/requests", lose)
-    yield
-    phone.tab.unroute("**/api/requests")
-    phone.tab.evaluate("delete performance.now")
 
 
 @pytest.mark.parametrize("language", CATALOGUES)
@@ -373,7 +354,7 @@ def test_an_unanswered_request_is_repeated_unchanged(visit, shop, lost):
     fill_enrolment(phone)
     with losing(phone, lost):
         phone.control("enrol.submit").click()
-        phone.sees("passkey.unanswered")
+        phone.sees("unanswered.repeat")
     expect(phone.field("password.new")).to_be_disabled()
     phone.check("67-unanswered")
     phone.control("enrol.submit").click()
@@ -381,12 +362,12 @@ def test_an_unanswered_request_is_repeated_unchanged(visit, shop, lost):
     assert len(device.passkeys) == 1
 
     with losing(phone, lost):
-        add_account(phone, WRONG, "passkey.unanswered")
+        add_account(phone, WRONG, "unanswered.repeat")
     phone.control("accounts.add").click()
     phone.sees("refusal.wrong_password")
     with losing(phone, lost):
         phone.submit("accounts.add", PASSWORD)
-        phone.sees("passkey.unanswered")
+        phone.sees("unanswered.repeat")
     phone.control("accounts.add").click()
     expect(phone.tab.get_by_role("listitem")).to_have_count(2)
     assert len({str(body) for body in phone.sent}) == 3
@@ -398,14 +379,14 @@ def test_a_reload_does_not_create_a_second_passkey(visit, shop):
     fill_enrolment(phone)
     with losing(phone, "request"):
         phone.control("enrol.submit").click()
-        phone.sees("passkey.unanswered")
+        phone.sees("unanswered.repeat")
     stored = phone.tab.evaluate("JSON.stringify(sessionStorage)")
     assert [secret for secret in (PASSWORD, IBAN) if secret in stored] == []
     phone.tab.reload()
-    phone.sees("passkey.sent")
+    phone.sees("unanswered.sent")
     phone.check("68-reloaded")
-    phone.control("passkey.check").click()
-    phone.sees("passkey.since")
+    phone.control("unanswered.check").click()
+    phone.sees("enrol.done")
     assert len(device.passkeys) == 1
     add_account(phone)
 

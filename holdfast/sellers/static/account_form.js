@@ -13,6 +13,7 @@ import {
   requireLatin,
 } from "./account_numbers.js";
 import { form, radios, Refusal, selectField, textField } from "./forms.js";
+import { formWarnings, requireCurrent } from "./outdated.js";
 import { facts, h, hint, notice, section } from "./parts.js";
 import { read } from "./session.js";
 import { t, wordLocale } from "./words.js";
@@ -232,7 +233,7 @@ function repeatNotice({ iban, country, account_number }, { accounts }) {
 
 /**
  * Return both steps. The second shows the account above `content`, and its button `label` calls `submit` with
- * the destination and its fields. A `Refusal` at one of those fields leads back to the first step.
+ * the destination, its fields and the form's warnings. A `Refusal` at one of those fields leads back to the first step.
  */
 export async function accountForm(overview, { content, label, submit }) {
   const rules = await read("account-rules");
@@ -240,9 +241,11 @@ export async function accountForm(overview, { content, label, submit }) {
   const account = accountFields(overview, rules, reach);
   const shown = h("div", { tabindex: "-1" });
   let destination;
-  function review() {
+  const warnings = formWarnings(overview, (latest) => destination && repeatNotice(destination, latest));
+  async function review() {
     destination = account.read();
-    const summary = [repeatNotice(destination, overview), describeDestination(destination, reach)];
+    warnings.show(await requireCurrent(overview));
+    const summary = [warnings.element, describeDestination(destination, reach)];
     shown.replaceChildren(section(t("account.check"), summary));
     [first.hidden, second.hidden] = [true, false];
     scrollTo(0, 0);
@@ -255,7 +258,7 @@ export async function accountForm(overview, { content, label, submit }) {
   }
   async function confirm() {
     try {
-      await submit(destination, account.fields);
+      await submit(destination, account.fields, warnings);
     } catch (error) {
       if (Object.values(account.fields).includes(error.field)) edit();
       throw error;

@@ -1,5 +1,6 @@
 // Forms and their fields. Password fields have no `name`, so that no browser could submit one by itself.
 
+import { go } from "./navigation.js";
 import { distinctAccountName, h, hasLookAlike, icon, notice } from "./parts.js";
 import { CallFailed } from "./session.js";
 import { moment, t } from "./words.js";
@@ -25,6 +26,9 @@ export class Unanswered extends Refusal {
 
 /** A form has done one step, and needs another tap. */
 export class NextStep extends Refusal {}
+
+/** A form no longer fits the seller's state, and is replaced by the screen that does. */
+export class Outdated extends Error {}
 
 let fields = 0;
 
@@ -123,17 +127,18 @@ export function radios(legend, kind, choices, chosen) {
   return { element, read: () => element.querySelector(":checked").value };
 }
 
-/**
- * A choice among the seller's accounts; by default the one last paid in the balance's currency.
- *
- * Otherwise only a sole account is preselected, because any other may be meant for another currency.
- */
+/** A choice among the seller's accounts, by default `wanted` or the one suggested. A failing one is never preselected. */
 export function accountChoice(overview, balance, wanted) {
   const accounts = usableAccounts(overview);
-  const named = (id) => accounts.find((one) => one.id === id);
-  const chosen = named(wanted) ?? named(balance.last_account_id) ?? (accounts.length === 1 && accounts[0]);
-  const choices = accounts.map((one) => [one.id, [distinctAccountName(one, overview), addedLine(one, overview)]]);
-  const choice = radios(t("withdraw.to"), "options", choices, chosen.id);
+  const named = (id) => accounts.find((account) => account.id === id);
+  const chosen = named(wanted) ?? named(balance.suggested_account_id);
+  const label = (account) => [
+    distinctAccountName(account, overview),
+    account.is_failing && h("span.line.detail", {}, t("accounts.failing")),
+    addedLine(account, overview),
+  ];
+  const choices = accounts.map((account) => [account.id, label(account)]);
+  const choice = radios(t("withdraw.to"), "options", choices, !chosen?.is_failing && chosen?.id);
   function read() {
     if (!choice.element.querySelector(":checked")) throw new Refusal(t("withdraw.choose"));
     return choice.read();
@@ -183,6 +188,7 @@ export function form(content, label, submit, kind = "primary") {
       button.textContent = currentLabel();
       for (const control of button.form.elements) control.disabled = control !== button && error.locksForm;
       if (error.status === 401) return dispatchEvent(new Event("hashchange"));
+      if (error instanceof Outdated) return go(location.hash, notice("warn", error.message));
       marked = error instanceof Refusal ? error.field : null;
       if (error instanceof Unanswered) return outcome.append(notice("wait", error.message));
       if (error instanceof NextStep) return outcome.append(notice("info", error.message));

@@ -1,12 +1,14 @@
 // Starts the page, and shows the screen that the address names inside the common frame.
 //
 // A screen is an async function of the overview, the address's parameters, and the number of pages of its list
-// to show. It returns `title` and `body`, with either `tab` or `back`, `refreshSeconds` if its figures change, and
-// `hasFailed` if the request that led to it has come to nothing. Or it returns `redirect`.
+// to show. It returns `title` and `body`, with either `tab` or `back`. Or it returns `redirect`. It may add:
+// - `refreshSeconds`, or 0 for never. By default only a screen with a form is not refreshed, since it would lose its input.
+// - `hasFailed`, if the request that led to it has come to nothing.
+// - `unsent`, the key of what to say if the link expires before its form is sent.
 
 import { describeFailure } from "./forms.js";
 import { go, href, takeMessage } from "./navigation.js";
-import { countPages, emblem, h, hint, icon, returnLink } from "./parts.js";
+import { countPages, emblem, h, hint, icon, notice, returnLink } from "./parts.js";
 import { addAccount, enrol, removeAccount, showAccounts } from "./screens/accounts.js";
 import { showBalance, showFrozen, showUnpaid } from "./screens/balance.js";
 import { requestReset } from "./screens/forgot.js";
@@ -16,7 +18,7 @@ import { editSchedule, showSchedule } from "./screens/schedule.js";
 import { changePassword, showSettings } from "./screens/settings.js";
 import { showStatement } from "./screens/statement.js";
 import { confirmWithdrawal, startWithdrawal } from "./screens/withdraw.js";
-import { keep, kept, read, takeToken } from "./session.js";
+import { keep, kept, read, takeToken, unansweredIds } from "./session.js";
 import { chooseLanguage, t } from "./words.js";
 
 const SCREENS = new Map([
@@ -47,6 +49,7 @@ const TABS = [
   ["/settings", "sliders", "settings.title"],
 ];
 
+const REFRESH_SECONDS = 15;
 const PAGES_A_SECOND = 2;
 
 let turn = 0;
@@ -92,7 +95,7 @@ function show(title, ...elements) {
 function update(screen, pages) {
   const old = document.querySelector("main");
   const isAddingRows = countPages() !== pages || old.querySelector(".more:disabled");
-  if (isAddingRows || old.querySelector("[aria-disabled]")) return;
+  if (isAddingRows || old.querySelector("[aria-disabled], .outcome .notice")) return;
   const fresh = content(screen);
   if (fresh.textContent === old.textContent) return;
   fresh.dataset.pages = pages;
@@ -110,6 +113,13 @@ function findFocusedIn(fresh, old) {
   const row = fresh.querySelectorAll("li")[[...old.querySelectorAll("li")].indexOf(focused.closest("li"))];
   row?.setAttribute("tabindex", "-1");
   return row?.querySelector("button") ?? row;
+}
+
+/** Say what has become of the seller's last step, which they can no longer look up. */
+function lastStepNotice() {
+  if (message?.classList.contains("good")) return message;
+  if (unansweredIds().length) return notice("wait", t("expired.unanswered"));
+  return kept("unsent") && notice("warn", t(kept("unsent")));
 }
 
 async function showFailure(error, mine) {
@@ -132,6 +142,7 @@ async function showFailure(error, mine) {
       {},
       emblem(hasEnded ? "clock" : "alert"),
       h("h1", { tabindex: "-1" }, title),
+      hasEnded && lastStepNotice(),
       text,
       action,
     ),
@@ -166,7 +177,7 @@ async function render(refreshSeconds = 0) {
     keep("link", { shop: overview.shop, locale: overview.locale });
     clearTimeout(expiryTimer);
     expiryTimer = setTimeout(() => render(), overview.seconds_left * 1000 + 500);
-    if (screen.redirect) return go(screen.redirect, screen.message);
+    if (screen.redirect) return go(screen.redirect, screen.message ?? (refreshSeconds ? null : message));
     if (screen.hasFailed && message?.classList.contains("good")) message = null;
     if (refreshSeconds) update(screen, pages);
     else
@@ -176,8 +187,11 @@ async function render(refreshSeconds = 0) {
         screen.tab && tabs(screen.tab),
         content(screen),
       );
+    const hasForm = Boolean(document.querySelector("form"));
+    keep("unsent", hasForm && (screen.unsent ?? "expired.unsent"));
+    const seconds = screen.refreshSeconds ?? (hasForm ? 0 : REFRESH_SECONDS);
     // A refresh reads each page, and a seller has only so many reads a minute.
-    if (screen.refreshSeconds) refreshIn(Math.max(screen.refreshSeconds, pages / PAGES_A_SECOND));
+    if (seconds) refreshIn(Math.max(seconds, pages / PAGES_A_SECOND));
   } catch (error) {
     if (mine !== turn) return;
     if (refreshSeconds && error.status !== 401) refreshIn(refreshSeconds);

@@ -2,6 +2,7 @@
 
 import { Refusal, Unanswered, usableAccounts } from "./forms.js";
 import { href } from "./navigation.js";
+import { requireCurrent } from "./outdated.js";
 import { button, notice } from "./parts.js";
 import { canSeal, seal } from "./seal.js";
 import { post, read } from "./session.js";
@@ -21,13 +22,13 @@ export async function sealRequest({ type, id, data = {}, secret }, overview, key
   return { type, id, data: { ...data, ...sealed } };
 }
 
-/** Send a request that needs no passkey, and return its answer. */
-export async function send(request, overview) {
-  // Read now, because Holdfast's key may have been replaced while the form was open.
-  const { sealing_key } = await read("overview");
-  const answer = await post(await sealRequest(request, overview, sealing_key));
+/** Send a request that needs no passkey, and return its answer. One with a password may have `warnings`. */
+export async function send(request, overview, warnings) {
+  // Also read because Holdfast's key may have been replaced while the form was open.
+  const latest = request.secret ? await requireCurrent(overview, warnings) : overview;
+  const answer = await post(await sealRequest(request, overview, latest.sealing_key));
   if (!answer)
-    throw new Unanswered(t(request.type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
+    throw new Unanswered(t(request.type === "withdrawal.requested" ? "withdraw.unanswered" : "unanswered.wait"));
   return answer;
 }
 

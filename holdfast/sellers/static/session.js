@@ -38,6 +38,7 @@ export function takeToken() {
   if (!given || given.startsWith("/")) return;
   keep("token", /^[!-~]+$/.test(given) ? given : null);
   keep("link", null);
+  keep("unsent", null);
   history.replaceState(null, "", "/#/");
 }
 
@@ -64,6 +65,15 @@ export function newId() {
   return `page-${bytes.map((one) => one.toString(16).padStart(2, "0")).join("")}`;
 }
 
+/** The ids of the requests that this tab has sent and that have no answer, so they may still take effect. */
+export const unansweredIds = () => kept("unanswered") ?? [];
+export const isUnanswered = (id) => unansweredIds().includes(id);
+
+export function closeRequest(id) {
+  const others = unansweredIds().filter((other) => other !== id);
+  keep("unanswered", others);
+}
+
 /** Send a request until it is answered. Return null if its outcome is still open; its id makes repeats safe. */
 export async function post(request) {
   const options = {
@@ -72,13 +82,22 @@ export async function post(request) {
     body: JSON.stringify(request),
   };
   const deadline = performance.now() + ANSWER_PATIENCE_MS;
-  for (let isFirst = true; performance.now() < deadline; isFirst = false) {
+  while (performance.now() < deadline) {
+    const isRepeat = isUnanswered(request.id);
+    if (!isRepeat) keep("unanswered", [...unansweredIds(), request.id]);
     try {
       const response = await call("/api/requests", options);
-      if (response.status === 200) return await response.json();
+      if (response.status === 200) {
+        const answer = await response.json();
+        closeRequest(request.id);
+        if (answer.accepted) keep("unsent", null);
+        return answer;
+      }
     } catch (error) {
       // The refusal of a repeat says nothing about the first attempt.
-      if (error.status === 401 || (isFirst && error.status >= 400 && error.status < 500)) throw error;
+      const wasNeverPublished = !isRepeat && error.status >= 400 && error.status < 500;
+      if (wasNeverPublished) closeRequest(request.id);
+      if (wasNeverPublished || error.status === 401) throw error;
     }
     await new Promise((resume) => setTimeout(resume, RETRY_MS));
   }

@@ -2,7 +2,7 @@
 
 import { accountForm } from "../account_form.js";
 import { addedLine, form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
-import { findUnansweredRegistration, guardedRequest } from "../guarded_request.js";
+import { findUnansweredRequest, guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import {
   button,
@@ -27,7 +27,8 @@ const enrolmentOf = (destination, password) => (id) => ({ secret: { destination_
 export async function enrol(overview) {
   if (!mustEnrol(overview)) return { redirect: href("/accounts") };
   const screen = { title: t("enrol.title"), back: href("/") };
-  const obstacle = (await findObstacle(overview)) ?? findUnansweredRegistration(overview);
+  const finish = () => go(href("/"), notice("good", t("enrol.done")));
+  const obstacle = (await findObstacle(overview)) ?? findUnansweredRequest("seller.enrolled", overview, finish);
   if (obstacle) return { ...screen, body: obstacle };
   const registers = Boolean(overview.passkey);
   const unable = registers && findDeviceObstacle(overview);
@@ -37,7 +38,7 @@ export async function enrol(overview) {
   async function submit(destination, fields) {
     const answer = await request.send(enrolmentOf(destination, password.read()), { registers });
     await requireAccepted(answer, overview, { fields });
-    go(href("/"), notice("good", t("enrol.done")));
+    finish();
   }
   const content = [
     section(
@@ -52,9 +53,10 @@ export async function enrol(overview) {
   return { ...screen, body: [steps, footnote] };
 }
 
-function describeState({ is_closed, is_by_operators, cooling_until }) {
+function describeState({ is_closed, is_by_operators, is_failing, cooling_until }) {
   if (is_closed) return t("accounts.closed");
   if (is_by_operators) return t("accounts.by_operators");
+  if (is_failing) return t("accounts.failing");
   return cooling_until && t("accounts.cooling", { until: moment(cooling_until) });
 }
 
@@ -89,14 +91,17 @@ export async function showAccounts(overview) {
 
 export async function addAccount(overview) {
   const screen = { title: t("accounts.add"), back: href("/accounts") };
-  const missing = await findMissingGuardedStep(overview, { addsAccount: true });
+  const finish = () => go(href("/accounts"), notice("good", t("accounts.was_added")));
+  const missing =
+    (await findMissingGuardedStep(overview, { addsAccount: true })) ??
+    findUnansweredRequest("seller.enrolled", overview, finish);
   if (missing) return { ...screen, body: missing };
   const request = await guardedRequest("seller.enrolled", overview);
   const password = passwordField(t("password.label"));
-  async function submit(destination, fields) {
-    const answer = await request.send(enrolmentOf(destination, password.read()));
+  async function submit(destination, fields, warnings) {
+    const answer = await request.send(enrolmentOf(destination, password.read()), { warnings });
     await requireAccepted(answer, overview, { fields: { ...fields, password } });
-    go(href("/accounts"), notice("good", t("accounts.was_added")));
+    finish();
   }
   const effects = notice("info", t("accounts.add_effects"));
   const content = [passwordOwner(overview), password.element, effects, signingHint(overview)];

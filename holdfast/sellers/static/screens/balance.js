@@ -168,20 +168,25 @@ function unpaidRow(balance) {
   });
 }
 
-export async function showUnpaid(overview, parameters) {
+async function holdRows(readHolds, balance, pages) {
+  const holds = await withLaterPages(await readHolds(), readHolds, pages);
+  return pagedRows(holds, (hold) => holdRow(hold, balance), readHolds);
+}
+
+export async function showUnpaid(overview, parameters, pages) {
   const screen = { title: t("unpaid.title"), back: href("/") };
   const balance = chooseBalance(overview, parameters);
   if (!balance?.unpaid) return { ...screen, body: empty("check", t("unpaid.none"), t("unpaid.help")) };
   const readHolds = (after) => read("holds", { currency: balance.currency, unpaid: true, after });
-  const rows = pagedRows(await readHolds(), (hold) => holdRow(hold, balance), readHolds);
+  const rows = await holdRows(readHolds, balance, pages);
   return { ...screen, body: [hint(t("unpaid.help")), list(rows)] };
 }
 
-export async function showFrozen(overview) {
+export async function showFrozen(overview, parameters, pages) {
   const lists = [];
   for (const balance of overview.balances.filter(({ held, unpaid }) => held || unpaid)) {
     const readHolds = (after) => read("holds", { currency: balance.currency, frozen: true, after });
-    const rows = pagedRows(await readHolds(), (hold) => holdRow(hold, balance), readHolds);
+    const rows = await holdRows(readHolds, balance, pages);
     if (rows.length) lists.push(list(rows));
   }
   const help = t("frozen_orders.help", { shop: overview.shop.name });
@@ -192,7 +197,7 @@ export async function showFrozen(overview) {
 export async function showBalance(overview, parameters, pages) {
   const balance = chooseBalance(overview, parameters);
   const obstacle = await findObstacle(overview);
-  const screen = { title: t("balance.title"), tab: "/", refreshSeconds: 15 };
+  const screen = { title: t("balance.title"), tab: "/" };
   const { items, frozen_orders } = await read("notices");
   const notices = [
     frozenOrdersNotice(frozen_orders, overview),
@@ -210,7 +215,7 @@ export async function showBalance(overview, parameters, pages) {
     : list(row({ lead: emblem("check", "good"), title: t("balance.nothing_held") }));
   return {
     ...screen,
-    refreshSeconds: holds.items.some(isSoon) ? 2 : screen.refreshSeconds,
+    refreshSeconds: holds.items.some(isSoon) ? 2 : undefined,
     body: [
       currencySwitch(overview, balance, "/"),
       notices,

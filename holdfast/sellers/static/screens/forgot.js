@@ -1,7 +1,7 @@
 // A forgotten password or a lost passkey: the request for a reset, and the new ones once operators have approved it.
 
 import { form, newPasswordFields, passwordOwner, radios, Refusal } from "../forms.js";
-import { findUnansweredRegistration, guardedRequest } from "../guarded_request.js";
+import { findUnansweredRequest, guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import { h, hint, notice } from "../parts.js";
 import { findDeviceObstacle } from "../passkey_notices.js";
@@ -51,7 +51,8 @@ function passkeyChoice(overview) {
 
 export async function setPasswordAfterReset(overview) {
   const screen = { title: t("reset.title"), back: href("/") };
-  const obstacle = (await findObstacle(overview)) ?? findUnansweredRegistration(overview);
+  const finish = (text = "password.changed") => go(href("/"), notice("good", t(text)));
+  const obstacle = (await findObstacle(overview)) ?? findUnansweredRequest("seller.password_changed", overview, finish);
   if (obstacle) return { ...screen, body: obstacle };
   const request = await guardedRequest("seller.password_changed", overview);
   const password = newPasswordFields();
@@ -61,7 +62,7 @@ export async function setPasswordAfterReset(overview) {
     const registers = passkey.read();
     const answer = await request.send(() => ({ secret }), { registers });
     await requireAccepted(answer, overview);
-    go(href("/"), notice("good", t(registers ? "reset.both_done" : "password.changed")));
+    finish(registers ? "reset.both_done" : "password.changed");
   }
   const content = [passwordOwner(overview), password.elements, passkey.elements, notice("info", t("reset.effects"))];
   return { ...screen, body: form(content, t("reset.submit"), submit) };

@@ -1,7 +1,7 @@
 // The passkey: an enrolled seller's first one, its date, and its replacement.
 
 import { form, NextStep, passwordField, passwordOwner } from "../forms.js";
-import { findUnansweredRegistration, guardedRequest } from "../guarded_request.js";
+import { findUnansweredRequest, guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import { button, emblem, h, hint, list, notice, row, section } from "../parts.js";
 import { findDeviceObstacle, findMissingGuardedStep, findStrandedPasskey, lostLink } from "../passkey_notices.js";
@@ -31,14 +31,17 @@ async function sendRegistration(request, overview, password) {
 async function setUpPasskey(overview) {
   const screen = { title: t("passkey.set_up"), back: href("/settings") };
   const explanation = h("p", {}, t("passkey.explanation"));
+  const finish = () => go(href("/accounts"), notice("good", t("passkey.done")));
   const missing =
-    (await findMissingStep(overview)) ?? findUnansweredRegistration(overview) ?? findDeviceObstacle(overview);
+    (await findMissingStep(overview)) ??
+    findUnansweredRequest("seller.passkey_set", overview, finish) ??
+    findDeviceObstacle(overview);
   if (missing) return { ...screen, body: [explanation, missing] };
   const request = await guardedRequest("seller.passkey_set", overview);
   const password = passwordField(t("password.label"));
   async function submit() {
     await sendRegistration(request, overview, password);
-    go(href("/accounts"), notice("good", t("passkey.done")));
+    finish();
   }
   const rows = overview.accounts.map((one) => accountRow(one, overview, "passkey"));
   const body = [
@@ -69,7 +72,9 @@ export async function showPasskey(overview) {
 export async function replacePasskey(overview) {
   if (!overview.passkey?.id) return { redirect: href("/passkey") };
   const screen = { title: t("passkey.replace"), back: href("/passkey") };
-  const missing = (await findMissingGuardedStep(overview)) ?? findUnansweredRegistration(overview);
+  const finish = () => go(href("/passkey"), notice("good", t("passkey.replaced")));
+  const missing =
+    (await findMissingGuardedStep(overview)) ?? findUnansweredRequest("seller.passkey_set", overview, finish);
   if (missing) return { ...screen, body: missing };
   const request = await guardedRequest("seller.passkey_set", overview);
   const password = passwordField(t("password.label"));
@@ -88,7 +93,7 @@ export async function replacePasskey(overview) {
       warning.hidden = request.hasNewPasskey();
       throw error;
     });
-    go(href("/passkey"), notice("good", t("passkey.replaced")));
+    finish();
   }
   const label = () => t(request.hasNewPasskey() ? "passkey.approve" : "passkey.create_new");
   const steps = ["passkey.step_create", "passkey.step_approve"].map((key) => h("li", {}, t(key)));

@@ -3,6 +3,7 @@
 import { accountChoice, form, passwordField, passwordOwner, radios, selectField } from "../forms.js";
 import { guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
+import { formWarnings } from "../outdated.js";
 import {
   button,
   chooseBalance,
@@ -18,7 +19,7 @@ import {
 import { findMissingGuardedStep, signingHint } from "../passkey_notices.js";
 import { mustEnrol, requireAccepted, send, verificationNotice } from "../requests.js";
 import { newId, read } from "../session.js";
-import { formatDate, listed, money, sentences, t, wordLocale } from "../words.js";
+import { formatDate, listed, moment, money, sentences, t, wordLocale } from "../words.js";
 
 const LAST_DAY = 31;
 const STOP_ATTEMPTS = 3;
@@ -130,7 +131,7 @@ export async function showSchedule(overview, parameters) {
     currencySwitch(overview, balance, "/schedule"),
     active ? showActive(overview, balance, active) : off(),
   ];
-  return { title: t("schedule.title"), back: href("/settings"), body };
+  return { title: t("schedule.title"), back: href("/settings"), refreshSeconds: 15, body };
 }
 
 function recurrenceFields(active) {
@@ -161,6 +162,16 @@ function recurrenceFields(active) {
   return { elements: [interval.element, days.weekly.element, days.monthly.element], read: readRecurrence };
 }
 
+/** A schedule that is saved on one of its paydays pays at once. Paydays are UTC days. */
+function firstPayoutNotice(overview, currency, { interval, day }) {
+  const { paydays } = overview;
+  const first = interval === "daily" ? paydays.today : paydays[interval][day - 1];
+  if (first !== paydays.today) return notice("info", t("schedule.first_payday", { date: moment(first) }));
+  const balance = overview.balances.find((other) => other.currency === currency);
+  if (!balance || balance.withdrawable < Math.max(balance.minimum, 1)) return notice("info", t("schedule.due_today"));
+  return notice("warn", t("schedule.pays_now", { amount: money(balance.withdrawable, balance) }));
+}
+
 export async function editSchedule(overview, parameters) {
   const balance = chooseBalance(overview, parameters);
   if (!balance || !overview.may_schedule) return { redirect: href("/schedule") };
@@ -174,12 +185,18 @@ export async function editSchedule(overview, parameters) {
   const password = passwordField(t("password.label"), {
     help: t("schedule.password_help", { currency: balance.currency }),
   });
+  const warnings = formWarnings(overview, (latest) => [
+    verificationNotice(latest),
+    firstPayoutNotice(latest, balance.currency, recurrence.read()),
+  ]);
+  for (const element of recurrence.elements) element.addEventListener("change", () => warnings.show());
   async function submit() {
     const data = { destination_id: account.read(), currency: balance.currency, ...recurrence.read() };
-    const answer = await request.send((id) => ({ data, secret: { schedule_id: id, password: password.read() } }));
+    const contentFor = (id) => ({ data, secret: { schedule_id: id, password: password.read() } });
+    const answer = await request.send(contentFor, { warnings });
     await requireAccepted(answer, overview, { fields: { password }, currency: balance.currency });
     go(href("/schedule"), notice("good", t("schedule.saved")));
   }
-  const content = [recurrence.elements, account.element, passwordOwner(overview), password.element];
+  const content = [recurrence.elements, account.element, passwordOwner(overview), password.element, warnings.element];
   return { ...screen, body: [form([content, signingHint(overview)], t("schedule.save"), submit), rules(balance)] };
 }

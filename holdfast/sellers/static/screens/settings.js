@@ -1,12 +1,13 @@
 // The settings menu, and the change of password.
 
 import { form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
-import { guardedRequest } from "../guarded_request.js";
+import { findUnansweredRequest, guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
+import { formWarnings } from "../outdated.js";
 import { chooseBalance, distinctAccountName, emblem, h, list, notice, row } from "../parts.js";
 import { findMissingGuardedStep, signingHint } from "../passkey_notices.js";
 import { forgotLink, mustEnrol, requireAccepted } from "../requests.js";
-import { formatDate, listed, money, t } from "../words.js";
+import { formatDate, listed, moment, money, t } from "../words.js";
 import { setPasswordAfterReset } from "./forgot.js";
 import { passkeyRow } from "./passkey.js";
 import { activeSchedules, scheduleRow } from "./schedule.js";
@@ -36,22 +37,30 @@ function payoutWarning({ balances }) {
   return amounts.length > 0 && notice("warn", t("password.effects_on_payout", { amount: listed(amounts) }));
 }
 
+function effectsNotice(overview) {
+  const hasSchedule = activeSchedules(overview).length > 0;
+  return notice("info", t(hasSchedule ? "password.effects_on_schedule" : "password.effects"));
+}
+
 export async function changePassword(overview) {
   if (overview.password?.is_reset && !mustEnrol(overview)) return setPasswordAfterReset(overview);
   const screen = { title: t("password.change"), back: href("/settings") };
-  const missing = await findMissingGuardedStep(overview);
+  const finish = () => go(href("/settings"), notice("good", t("password.changed")));
+  const missing =
+    (await findMissingGuardedStep(overview)) ?? findUnansweredRequest("seller.password_changed", overview, finish);
   if (missing) return { ...screen, body: missing };
   const request = await guardedRequest("seller.password_changed", overview);
-  const password = passwordField(t("password.current"));
+  const password = passwordField(t("password.current"), {
+    help: t("password.set_at", { date: moment(overview.password.set_at) }),
+  });
   const next = newPasswordFields();
+  const warnings = formWarnings(overview, (latest) => [payoutWarning(latest), effectsNotice(latest)]);
   async function change() {
     const secret = { old_password: password.read(), new_password: next.read() };
-    const answer = await request.send(() => ({ secret }));
+    const answer = await request.send(() => ({ secret }), { warnings });
     await requireAccepted(answer, overview, { fields: { password } });
-    go(href("/settings"), notice("good", t("password.changed")));
+    finish();
   }
-  const hasSchedule = activeSchedules(overview).length > 0;
-  const effects = notice("info", t(hasSchedule ? "password.effects_on_schedule" : "password.effects"));
-  const content = [passwordOwner(overview), password.element, next.elements, effects, signingHint(overview)];
-  return { ...screen, body: [payoutWarning(overview), form(content, t("password.change"), change), forgotLink()] };
+  const content = [passwordOwner(overview), password.element, next.elements, warnings.element, signingHint(overview)];
+  return { ...screen, body: [form(content, t("password.change"), change), forgotLink()] };
 }

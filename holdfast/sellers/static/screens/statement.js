@@ -117,7 +117,7 @@ function summingOnce(unit) {
 }
 
 export async function showStatement(overview, parameters) {
-  const screen = { title: t("statement.title"), tab: "/statement" };
+  const screen = { title: t("statement.title"), tab: "/statement", refreshSeconds: 0 };
   const balance = chooseBalance(overview, parameters);
   if (!balance) return { ...screen, body: empty("list", t("statement.none"), t("balance.none_help")) };
   const periods = listPeriods();

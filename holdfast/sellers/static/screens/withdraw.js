@@ -5,6 +5,7 @@
 
 import { accountChoice, form, passwordField, passwordOwner, Refusal, textField } from "../forms.js";
 import { go, href } from "../navigation.js";
+import { formWarnings } from "../outdated.js";
 import { parseAmount } from "../parsing.js";
 import { chooseBalance, distinctAccountName, facts, h, notice } from "../parts.js";
 import {
@@ -15,7 +16,7 @@ import {
   send,
   verificationNotice,
 } from "../requests.js";
-import { keep, kept, newId, read } from "../session.js";
+import { closeRequest, isUnanswered, keep, kept, newId, read } from "../session.js";
 import { decimalMark, moment, money, plainAmount, t } from "../words.js";
 
 const draftName = ({ shop, seller_id }) => `withdrawal ${shop.id} ${seller_id}`;
@@ -29,6 +30,7 @@ async function findReceived(overview, draft) {
     if (error.status === 404) return null;
     throw error;
   }
+  closeRequest(draft.id);
   keep(draftName(overview), null);
   return { redirect: href("/payout", { id: draft.id }), message: notice("info", t("withdraw.received")) };
 }
@@ -61,7 +63,7 @@ export async function startWithdrawal(overview, parameters) {
   if (received) return received;
   const balance = chooseBalance(overview, parameters);
   if (!balance) return { redirect: href("/") };
-  const screen = { title: t("withdraw.title"), back: href("/") };
+  const screen = { title: t("withdraw.title"), back: href("/"), unsent: "expired.withdrawal" };
   const missing = (await findMissingStep(overview, { needsAccount: true })) ?? verificationNotice(overview);
   if (missing) return { ...screen, body: missing };
 
@@ -75,9 +77,10 @@ export async function startWithdrawal(overview, parameters) {
         t("withdraw.bad_amount", { example: plainAmount(125 * 10 ** balance.digits, balance) }),
         amount,
       );
-    const reason =
-      (minor > balance.withdrawable && "insufficient_funds") || (minor < balance.minimum && "below_minimum");
-    if (reason) throw new Refusal(describeRefusal(reason, overview, currency), amount);
+    const latest = await read("overview");
+    const { withdrawable, minimum } = latest.balances.find((other) => other.currency === currency) ?? balance;
+    const reason = (minor > withdrawable && "insufficient_funds") || (minor < minimum && "below_minimum");
+    if (reason) throw new Refusal(describeRefusal(reason, latest, currency), amount);
     const id = draft?.isSent ? draft.id : newId();
     keep(draftName(overview), {
       id,
@@ -89,6 +92,14 @@ export async function startWithdrawal(overview, parameters) {
     location.hash = href("/withdraw/confirm");
   }
   return { ...screen, body: form([amount.element, account.element], t("common.continue"), review) };
+}
+
+function accountWarnings({ accounts }, id) {
+  const account = accounts.find((other) => other.id === id);
+  return [
+    account?.is_failing && notice("warn", t("withdraw.failing")),
+    account?.cooling_until && notice("wait", t("withdraw.cooling_off", { until: moment(account.cooling_until) })),
+  ];
 }
 
 export async function confirmWithdrawal(overview) {
@@ -103,15 +114,18 @@ export async function confirmWithdrawal(overview) {
   if (!balance || !account || (await findMissingStep(overview))) return { redirect: href("/withdraw") };
 
   const password = passwordField(t("password.label"));
+  const warnings = formWarnings(overview, (latest) => accountWarnings(latest, destination_id));
   let { id } = draft;
   async function withdraw() {
     const secret = { withdrawal_id: id, password: password.read() };
     const sent = { ...draft, id, isSent: true };
+    const before = kept(name);
     keep(name, sent);
-    const answer = await send(
-      { type: "withdrawal.requested", id, data: { amount, currency, destination_id }, secret },
-      overview,
-    );
+    const request = { type: "withdrawal.requested", id, data: { amount, currency, destination_id }, secret };
+    const answer = await send(request, overview, warnings).catch((error) => {
+      if (!isUnanswered(id)) keep(name, before);
+      throw error;
+    });
     // The id was sent before with another amount, and that request stands.
     const earlier = answer.reason === "conflicting_duplicate" && (await findReceived(overview, sent));
     if (earlier) return go(earlier.redirect, earlier.message);
@@ -133,11 +147,10 @@ export async function confirmWithdrawal(overview) {
       [t("withdraw.to"), distinctAccountName(account, overview)],
       left >= 0 && [t("withdraw.left"), money(left, balance)],
     ),
-    account.cooling_until &&
-      notice("wait", t("withdraw.cooling_off", { until: moment(account.cooling_until) })),
+    warnings.element,
     form([passwordOwner(overview), password.element], t("withdraw.confirm", { amount: shown }), withdraw),
     forgotLink(),
     h("p.hint.footnote", {}, t("password.private", { shop: overview.shop.name })),
   ];
-  return { title: t("withdraw.review"), back: href("/withdraw"), body };
+  return { title: t("withdraw.review"), back: href("/withdraw"), unsent: "expired.withdrawal", body };
 }

@@ -2,7 +2,7 @@
 
 import csv
 import json
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from uuid import uuid4
 
@@ -301,16 +301,37 @@ def test_a_holdback_shows_the_rule_that_applies_and_when_it_ends(market, ada):
     assert datetime.fromisoformat(holdback["ends_at"]) - datetime.fromisoformat(sale["at"]) == timedelta(30)
 
 
+def suggested_accounts(client):
+    balances = read(client, "overview")["balances"]
+    return {balance["currency"]: balance["suggested_account_id"] for balance in balances}
+
+
 def test_last_paid_account_is_preselected_for_each_currency(market, ada):
     market.sell("ada", 10_000)
     market.sell("ada", 10_000, currency="USD")
     market.withdraw("ada", 100)
     market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
     market.withdraw("ada", 100, destination_id="d-2")
-    offered = {
-        balance["currency"]: balance["last_account_id"] for balance in read(ada, "overview")["balances"]
-    }
-    assert offered == {"EUR": "d-1", "USD": None}
+    assert suggested_accounts(ada) == {"EUR": "d-1", "USD": None}
+
+
+def test_account_that_replaces_a_failed_one_is_preselected(market, ada):
+    market.sell("ada", 10_000)
+    market.withdraw("ada", 100)
+    market.withdraw("ada", 100, bank=TransferAnswer(BankStatus.REJECTED, "AC01"))
+    assert suggested_accounts(ada) == {"EUR": None}
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    assert suggested_accounts(ada) == {"EUR": "d-2"}
+    assert [account["is_failing"] for account in read(ada, "overview")["accounts"]] == [True, False]
+
+
+def test_overview_has_the_first_payday_of_every_schedule(ada):
+    paydays = read(ada, "overview")["paydays"]
+    today = date.fromisoformat(paydays["today"])
+    assert paydays["weekly"][today.isoweekday() - 1] == paydays["today"]
+    assert paydays["weekly"][today.isoweekday() % 7] == str(today + timedelta(days=1))
+    assert paydays["monthly"][today.day - 1] == paydays["today"]
+    assert len(paydays["monthly"]) == 31
 
 
 def notices(client):
