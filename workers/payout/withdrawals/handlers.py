@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Final, assert_never
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -12,30 +12,26 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.sealed import Opener
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
-from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
-from ledger.ids import SellerId, derive_id
+from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_WITHDRAWAL
+from ledger.ids import derive_id
 from ledger.states import AttemptState, Purpose
 from schemas.outgoing import WithdrawalRejected
 from schemas.reasons import Reason
-from schemas.told import OutgoingData
 from schemas.withdrawal_requested import WithdrawalRequested
-from workers.business_keys import SellerKey
 from workers.messages import ResumeWithdrawal
-from workers.ordering.decisions import seller_subject
-from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
-from workers.ordering.replay_store import is_replay_open
-from workers.payout.earlier_events import defer_resumptions, wake_earlier_withdrawals
+from workers.ordering.handlers import Deferral
+from workers.payout.earlier_events import defer_resumptions
 from workers.payout.identity.destinations import store as seller_store
 from workers.payout.identity.destinations.store import DestinationKey
-from workers.payout.identity.links.handlers import require_links
 from workers.payout.identity.passwords import store as password_store
 from workers.payout.identity.passwords.decisions import Proceed, decide_request
-from workers.payout.identity.passwords.replayed import admit_held, first_signed_at
+from workers.payout.identity.passwords.replayed import first_signed_at
 from workers.payout.identity.passwords.requests import await_password, find_locked
 from workers.payout.identity.passwords.sealed_requests import check_sealed
 from workers.payout.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.pauses.store import find_frozen
 from workers.payout.withdrawals import store
+from workers.payout.withdrawals.admission import admit_requests, continue_replay, destination_key, seller_key
 from workers.payout.withdrawals.decisions import AwaitReview, Reserve, WaitUntil, decide_resumption
 from workers.payout.withdrawals.processing import (
     accept,
@@ -56,65 +52,28 @@ _NEEDED_FOR_DEBT: Final = Refused(
 )
 
 
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """A new request: its event, the row that books it, and whether it proceeds to the password check."""
+
+    event: InboundEvent
+    row: store.NewWithdrawal
+    decision: Refused | Proceed
+
+
 @batch_actor(queue=PAYOUT_WITHDRAWAL, message=InboundEvent, name="withdrawal_requested")
 def receive_withdrawals(
     transactions: Transactions, events: Sequence[InboundEvent], *, opener: Callable[[], Opener]
 ) -> list[Deferral]:
     """Book `withdrawal.requested` events, which then await their password check; return the deferred ones."""
-    deferrals: list[Deferral] = []
+    runs = [event for event in events if is_run(event)]
+    requests = [event for event in events if not is_run(event)]
     with transactions.begin("receive_withdrawals") as work:
-        deferrals += receive_runs(work, list(filter(is_run, events)))
-        for round_ in in_rounds([event for event in events if not is_run(event)], _withdrawal_keys):
-            admitted, deferred = require_links(work, round_, rejection=_withdrawal_rejection)
-            awaiting, unchecked = _await_destinations(work, admitted)
-            deferred += awaiting
-            fresh = deduplicate_events(
-                work,
-                leave_out(admitted, deferred),
-                answer_ids=partial(map, _withdrawal_answer),
-                rejection=_withdrawal_rejection,
-                preceding_events=other_event_ids,
-                find_known=_find_known,
-            )
-            _book_withdrawals(work, fresh, opener, unchecked=unchecked)
-            deferrals += deferred
-        admit_held(work, events, opener)
-        replayed = [
-            event for event in events if event.is_replayed and isinstance(event.data, WithdrawalRequested)
-        ]
-        wake_earlier_withdrawals(work, {_seller_key(event) for event in replayed})
+        deferrals = receive_runs(work, runs)
+        for round_ in in_rounds(requests, _withdrawal_keys):
+            deferrals += _receive_round(work, round_, opener)
+        continue_replay(work, events, opener)
     return deferrals
-
-
-def _await_destinations(
-    work: UnitOfWork, events: Sequence[InboundEvent]
-) -> tuple[list[Deferral], set[DestinationKey]]:
-    """
-    Defer withdrawals to an unknown destination while an earlier enrolment may be about to add it.
-
-    During a replay a new one is booked instead, to keep its place among its seller's requests. Also return
-    those withdrawals' destinations, which are checked only with the password.
-    """
-    valid = [event for event in events if isinstance(event.data, WithdrawalRequested) and event.sender_active]
-    if not valid:
-        return [], set()
-    subjects = {
-        event.key: seller_subject(event.sender_id, event.data_as(WithdrawalRequested).seller_id)
-        for event in valid
-    }
-    deferrer = EventDeferrer(work, subjects, awaits=PAYOUT_SELLER)
-    enrolling = password_store.find_destinations_being_added(work.connection, map(_destination_key, valid))
-    known = seller_store.find_destinations(work.connection, map(_destination_key, valid))
-    unknown = [event for event in valid if _destination_key(event) not in known]
-    unchecked: set[DestinationKey] = set()
-    if unknown and is_replay_open(work.connection):
-        unchecked = {_destination_key(event) for event in unknown if not event.is_replayed}
-        unknown = [event for event in unknown if event.is_replayed]
-    deferrals = deferrer.defer(
-        [event for event in unknown if _destination_key(event) not in enrolling],
-        unfinished=[event for event in unknown if _destination_key(event) in enrolling],
-    )
-    return deferrals, unchecked
 
 
 def _withdrawal_keys(event: InboundEvent) -> tuple[object, ...]:
@@ -127,7 +86,7 @@ def _withdrawal_answer(event: InboundEvent) -> UUID:
     return withdrawal_answer_id(event.shop_id, event.data_as(WithdrawalRequested).withdrawal_id)
 
 
-def _withdrawal_rejection(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:
+def _withdrawal_rejection(event: InboundEvent, reason: Reason, detail: str) -> WithdrawalRejected:
     request = event.data if isinstance(event.data, WithdrawalRequested) else None
     return WithdrawalRejected(
         withdrawal_id=request.withdrawal_id if request else event.subject_id,
@@ -149,45 +108,24 @@ def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
     return Known(known.event_id, first_difference(known.content, repeated))
 
 
-@dataclass(frozen=True, slots=True)
-class _Request:
-    """A new request: its event, the row that books it, and whether it proceeds to the password check."""
-
-    event: InboundEvent
-    row: store.NewWithdrawal
-    decision: Refused | Proceed
-
-
-def _book_withdrawals(
-    work: UnitOfWork,
-    events: Sequence[InboundEvent],
-    opener: Callable[[], Opener],
-    *,
-    unchecked: set[DestinationKey],
-) -> None:
-    """Insert the withdrawals; reject those that are refused, and queue the others' password checks."""
-    if not events:
-        return
-    requests: dict[UUID, _Request] = {}
-    duplicates: list[_Request] = []
-    for request in _decide_requests(work, events, opener, unchecked=unchecked):
-        if request.row.payout_id in requests:
-            duplicates.append(request)
-        else:
-            requests[request.row.payout_id] = request
-    written = store.insert_withdrawals(work.connection, [request.row for request in requests.values()])
-    duplicates += [request for payout_id, request in requests.items() if payout_id not in written]
-    _answer_duplicates(work, duplicates)
-    attempts: list[password_store.NewAttempt] = []
-    for request in (request for payout_id, request in requests.items() if payout_id in written):
-        event = request.event
-        decision = request.decision
-        if isinstance(decision, Refused):
-            rejection = _withdrawal_rejection(event, decision.reason, decision.detail)
-            work.emit(_withdrawal_answer(event), event.shop_id, rejection)
-        else:
-            attempts.append(_withdrawal_attempt(work, event, request.row))
-    await_password(work, attempts)
+def _receive_round(
+    work: UnitOfWork, events: Sequence[InboundEvent], opener: Callable[[], Opener]
+) -> list[Deferral]:
+    admission = admit_requests(work, events, rejection=_withdrawal_rejection)
+    fresh = deduplicate_events(
+        work,
+        admission.events,
+        answer_ids=partial(map, _withdrawal_answer),
+        rejection=_withdrawal_rejection,
+        preceding_events=other_event_ids,
+        find_known=_find_known,
+    )
+    if fresh:
+        requests = _decide_requests(work, fresh, opener, unchecked=admission.unchecked_destinations)
+        booked, duplicates = _insert(work, requests)
+        _answer_duplicates(work, duplicates)
+        _reject_or_await_password(work, booked)
+    return admission.deferrals
 
 
 def _decide_requests(
@@ -199,25 +137,40 @@ def _decide_requests(
 ) -> list[_Request]:
     """Check what needs no password: the shop, the seller, the destination and the sealed field."""
     shops = seller_store.find_active_shops(work.connection, (event.sender_id for event in events))
-    sellers = password_store.find_sellers(work.connection, (_seller_key(event) for event in events))
+    sellers = password_store.find_sellers(work.connection, (seller_key(event) for event in events))
     locked = find_locked(work, sellers)
-    stored = seller_store.find_destinations(work.connection, (_destination_key(event) for event in events))
+    stored = seller_store.find_destinations(work.connection, (destination_key(event) for event in events))
     destinations = unchecked | {key for key, destination in stored.items() if not destination.is_removed}
     requests: list[_Request] = []
     for event in events:
         data = event.data_as(WithdrawalRequested)
-        seller = sellers.get(_seller_key(event))
+        seller = sellers.get(seller_key(event))
         decision = decide_request(
             shop_active=event.sender_id in shops,
             seller_known=seller is not None,
-            destination_known=_destination_key(event) in destinations,
-            locked=_seller_key(event) in locked,
+            destination_known=destination_key(event) in destinations,
+            locked=seller_key(event) in locked,
             erased=seller is not None and seller.is_erased,
             sealed_problem=check_sealed(opener, data, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         row = new_withdrawal(work, event, data, decision.reason if isinstance(decision, Refused) else None)
         requests.append(_Request(event, row, decision))
     return requests
+
+
+def _insert(work: UnitOfWork, requests: Sequence[_Request]) -> tuple[list[_Request], list[_Request]]:
+    """Insert the withdrawals that are new; return their requests, and the duplicates."""
+    firsts: dict[UUID, _Request] = {}
+    duplicates: list[_Request] = []
+    for request in requests:
+        if request.row.payout_id in firsts:
+            duplicates.append(request)
+        else:
+            firsts[request.row.payout_id] = request
+    written = store.insert_withdrawals(work.connection, [request.row for request in firsts.values()])
+    booked = [request for payout_id, request in firsts.items() if payout_id in written]
+    duplicates += [request for payout_id, request in firsts.items() if payout_id not in written]
+    return booked, duplicates
 
 
 def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None:
@@ -252,13 +205,19 @@ def _answer_again(work: UnitOfWork, event: InboundEvent, answer_id: UUID) -> Non
     work.answer_again(answer_ids, shop_id=event.shop_id, event_id=event.envelope.id)
 
 
-def _seller_key(event: InboundEvent) -> SellerKey:
-    return event.shop_id, SellerId(event.data_as(WithdrawalRequested).seller_id)
-
-
-def _destination_key(event: InboundEvent) -> DestinationKey:
-    request = event.data_as(WithdrawalRequested)
-    return event.shop_id, SellerId(request.seller_id), request.destination_id
+def _reject_or_await_password(work: UnitOfWork, booked: Sequence[_Request]) -> None:
+    attempts: list[password_store.NewAttempt] = []
+    for request in booked:
+        event = request.event
+        match request.decision:
+            case Refused(reason=reason, detail=detail):
+                rejection = _withdrawal_rejection(event, reason, detail)
+                work.emit(_withdrawal_answer(event), event.shop_id, rejection)
+            case Proceed():
+                attempts.append(_withdrawal_attempt(work, event, request.row))
+            case _:
+                assert_never(request.decision)
+    await_password(work, attempts)
 
 
 def _withdrawal_attempt(
