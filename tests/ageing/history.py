@@ -115,10 +115,21 @@ def _distinct_value(column):
     return by_name.get((column.name, column.type)) or by_type.get(column.type)
 
 
+def _earlier_details(details):
+    """SQL that makes an action's details name the copies of its refund, payout, credit or clawback."""
+    moved = _earlier_uuid("CAST(value AS uuid)")
+    return f"""{details} || coalesce((
+        SELECT jsonb_object_agg(key, {moved}) FROM jsonb_each_text({details})
+        WHERE key IN ('refund_key', 'payout_id', 'credit_id', 'claim_id') AND value ~ '^[0-9a-f-]{{36}}$'
+    ), '{{}}')"""
+
+
 def _copied_value(column):
     value = f'run."{column.name}"'
     if (column.of_table, column.name) == ("operator_actions", "subject"):
         return f"CASE WHEN {value} IN ({_LASTING_SUBJECTS}) THEN {value} ELSE {value} || copy.suffix END"
+    if (column.of_table, column.name) == ("operator_actions", "details"):
+        return _earlier_details(value)
     each = f"ARRAY(SELECT {_earlier_uuid('one')} FROM unnest({value}) AS one)"
     by_type = {
         "date": f"{value} - copy.days",
