@@ -48,13 +48,18 @@ class Runbook:
             for line in await self._operators.read("provider", "lines"):
                 self._take(self._resolve_line, (line["provider"], line["line"]), line)
         elif kind == "bank_files":
-            for case in await self.todo_list.cases(kind):
-                if "a stop caught" in case.text:
-                    self._take(self._discard_file, case.target["file"], case.target["file"])
+            await self._open_bank_files()
         elif kind in self._steps:
             for case in await self.todo_list.cases(kind):
                 if shop := self._world.shops.get(case.target.get("shop")):
                     self._take(self._steps[kind], tuple(case.target.values()), shop, case)
+
+    async def _open_bank_files(self):
+        for case in await self.todo_list.cases("bank_files"):
+            if "a stop caught" in case.text:
+                self._take(self._discard_file, case.target["file"], case.target["file"])
+            elif "may repeat booked entries" in case.text:
+                self._take(self._retry_file, case.target["file"], case.target["file"])
 
     async def _open_own_money(self, kind, title):
         if kind == "shortfall":
@@ -132,6 +137,11 @@ class Runbook:
     async def _discard_file(self, file):
         command = ("bank", "files", "discard", file)
         await self._operators.decide(self._world.company.owner, "stopped payment file", *command)
+
+    async def _retry_file(self, file):
+        """This bank repeats no entry, so the statement has overtaken the one that sets it apart."""
+        command = ("bank", "files", "retry", file)
+        await self._operators.decide(self._world.company.owner, "overtaken statement", *command)
 
     async def _resolve_line(self, line):
         for shop in self._world.shops.values():

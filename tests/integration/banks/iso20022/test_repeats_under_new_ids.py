@@ -147,6 +147,17 @@ def test_part_after_a_gap_is_read_once_the_missing_part_is_there(bank):
     check_complete(bank, true_bank)
 
 
+def test_numbered_part_that_repeats_a_balance_is_read_once_the_missing_part_is_there(bank):
+    """Two buyers each pay 25.00 at a balance of 10.00, and the refund between them is reported last."""
+    true_bank = TrueBank.with_days((10, 25, -25, 25))
+    first, second, third = true_bank.export_intraday(MONDAY, [11, 13], states_period=False, is_numbered=True)
+    assert "retry" in deliver(bank, first, third)
+    deliver(bank, second)
+    bank.execute("UPDATE connector.received_files SET state = 'retry' WHERE state = 'refused'")
+    bank.reader.read_new()
+    check_complete(bank, true_bank)
+
+
 # --- honest files ---
 
 
