@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar, Final, Literal
 from pydantic import BaseModel, ConfigDict, Field
 
 from schemas.fields import Moment
-from schemas.told import OutgoingData
+from schemas.outgoing_data import OutgoingData
 
 # How long a repeated query gets the same reply. Retention may archive two other types.
 KEPT_DAYS: Final = 7

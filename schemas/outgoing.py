@@ -23,7 +23,7 @@ from schemas.answers import (
     WithdrawalStatusReported,
 )
 from schemas.fields import Moment
-from schemas.told import OutgoingData
+from schemas.outgoing_data import OutgoingData
 
 
 class HeldPart(BaseModel):

@@ -39,7 +39,7 @@ from infra.postgres.polling import begin_with
 from ledger.ids import ShopId
 from ledger.platform_balance import LOSS_KINDS
 from ledger.postings import Posting
-from schemas.told import OutgoingData
+from schemas.outgoing_data import OutgoingData
 
 AfterCommit = Callable[[Sequence[OutboxRow]], None]
 FindProcessedUntil = Callable[[Connection, Collection[str]], datetime]

@@ -19,7 +19,7 @@ from schemas.field_table import field_table
 from schemas.inbound import INBOUND
 from schemas.json_schemas import RULES_IN_WORDS, SEALED, event_schema, sealed_schema
 from schemas.outgoing import OUTGOING
-from schemas.told import OutgoingData
+from schemas.outgoing_data import OutgoingData
 lazy from holdfast.gateway.openapi import openapi_document
 
 PAGE: Final = "events.md"

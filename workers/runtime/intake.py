@@ -17,8 +17,8 @@ from schemas.disputes import DisputeOpened
 from schemas.inbound import INBOUND, InvalidData
 from schemas.notices import NoticeReported
 from schemas.order_updates import OrderPostponed
+from schemas.outgoing_data import OutgoingData
 from schemas.reasons import Reason
-from schemas.told import OutgoingData
 from workers.refusals import Refused
 
 _ALLOWED_WHILE_SUSPENDED = frozenset({DisputeOpened.TYPE, OrderPostponed.TYPE, NoticeReported.TYPE})

@@ -23,8 +23,8 @@ from schemas.outgoing import (
     PostponementRejected,
     RefundRejected,
 )
+from schemas.outgoing_data import OutgoingData
 from schemas.reasons import Reason
-from schemas.told import OutgoingData
 from workers.business_keys import OrderKey, ShopCurrency
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundCover

@@ -13,6 +13,7 @@ from infra.rabbitmq.topology import PAYOUT_SELLER
 from ledger.ids import SellerId, key_id
 from ledger.states import AttemptState, Purpose
 from schemas.outgoing import SellerAccepted, SellerRejected
+from schemas.outgoing_data import OutgoingData
 from schemas.reasons import Reason
 from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
@@ -22,7 +23,6 @@ from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.seller_reset_requested import SellerResetRequested
 from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
-from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral, find_earliest_arrivals
 from workers.payout.identity.destinations import store
 from workers.payout.identity.links.handlers import create_links, require_links

@@ -21,9 +21,9 @@ from infra.observability.metrics import QUESTIONS
 from infra.rabbitmq.topology import QUERY_QUESTION
 from ledger.ids import key_id
 from schemas.answers import QuestionRejected
+from schemas.outgoing_data import OutgoingData
 from schemas.questions import Question
 from schemas.reasons import Reason
-from schemas.told import OutgoingData
 from workers.query.service import store
 from workers.query.service.answers import Answered, Asked, answer, reject
 from workers.query.service.decisions import TOO_MANY, allow, cost_of_repeating
