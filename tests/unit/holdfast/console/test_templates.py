@@ -1,4 +1,4 @@
-"""Buttons name a command's class, and each such command has a form."""
+"""Whatever a template names exists, also in a branch that no other test shows."""
 
 from jinja2 import nodes
 
@@ -17,6 +17,16 @@ def test_every_class_that_a_template_names_is_a_command_with_a_form():
     classes = {name for name in names if name[0].isupper() and not name.isupper()}
     assert len(classes) > 20
     assert classes - COMMANDS_WITH_FORMS.keys() == set()
+
+
+def test_every_filter_and_imported_macro_exists():
+    for template in parsed_templates():
+        assert {node.name for node in template.find_all(nodes.Filter)} <= TEMPLATES.filters.keys()
+        imported = {node.target: node.template.value for node in template.find_all(nodes.Import)}
+        for node in template.find_all(nodes.Getattr):
+            alias = getattr(node.node, "name", "")
+            if alias in imported or alias.endswith("ui"):
+                assert hasattr(TEMPLATES.get_template(imported[alias]).module, node.attr), (alias, node.attr)
 
 
 def test_no_template_types_the_name_of_a_form():
