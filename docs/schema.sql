@@ -2077,6 +2077,7 @@ CREATE TABLE public.refunds (
     cash_account text,
     by_credits boolean DEFAULT false NOT NULL,
     borne_minor bigint DEFAULT '0'::bigint NOT NULL,
+    correction_stage text,
     CONSTRAINT refunds_accepted_check CHECK (((state = 'rejected'::text) OR ((payment_id IS NOT NULL) AND (currency IS NOT NULL) AND (end_to_end_id IS NOT NULL)))),
     CONSTRAINT refunds_amount_check CHECK ((amount_minor >= 1)),
     CONSTRAINT refunds_origin_check CHECK ((origin = ANY (ARRAY['refund'::text, 'dispute'::text]))),
@@ -2745,6 +2746,7 @@ CREATE TABLE public.refund_parts (
     cancelled_minor bigint DEFAULT 0 NOT NULL,
     named_fee_minor bigint,
     place integer,
+    corrected_minor bigint,
     CONSTRAINT refund_parts_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint)))
 );
 
@@ -3237,7 +3239,7 @@ CREATE VIEW public.transfer_gate AS
     evaluated.reason,
         CASE
             WHEN (evaluated.reason IS NULL) THEN 'send'::text
-            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text, 'chargeback_check'::text, 'balance_check'::text])) THEN 'wait'::text
+            WHEN (evaluated.reason = ANY (ARRAY['data_loss'::text, 'not_verified'::text, 'name_check'::text, 'under_review'::text, 'frozen'::text, 'paused'::text, 'chargeback_check'::text, 'balance_check'::text, 'correction_proposed'::text])) THEN 'wait'::text
             ELSE 'cancel'::text
         END AS verdict
    FROM ( SELECT 'withdrawal'::text AS kind,
@@ -3456,8 +3458,32 @@ CREATE VIEW public.transfer_gate AS
             place.stage,
             false,
                 CASE
+                    WHEN (r.correction_stage <> 'unknown'::text) THEN 'corrected'::text
                     WHEN place.data_loss THEN 'data_loss'::text
                     ELSE COALESCE(
+                    CASE
+                        WHEN (r.correction_stage IS NOT NULL) THEN 'corrected'::text
+                        WHEN ((EXISTS ( SELECT
+                           FROM public.proposals proposal
+                          WHERE ((proposal.command = 'refund correct'::text) AND ((proposal.effect #>> '{0,details,refund_key}'::text[]) = (r.refund_key)::text) AND (((proposal.state = ANY (ARRAY['proposed'::text, 'approved'::text])) AND (proposal.expires_at > statement_timestamp())) OR ((proposal.state = ANY (ARRAY['proposed'::text, 'approved'::text, 'refused'::text])) AND (LEAST(proposal.expires_at, proposal.carried_out_at) > (statement_timestamp() - '1 day'::interval)) AND (NOT ((EXISTS ( SELECT
+                                   FROM public.proposals later
+                                  WHERE ((later.command = 'refund correct'::text) AND (later.proposed_at > proposal.proposed_at) AND ((later.effect #>> '{0,details,refund_key}'::text[]) = (r.refund_key)::text))
+                                 OFFSET 0)) OR (EXISTS ( SELECT
+                                   FROM public.operator_actions
+                                  WHERE (((operator_actions.details ->> 'refund_key'::text) = (r.refund_key)::text) AND (operator_actions.action = 'refund_corrected'::text) AND (operator_actions.acted_at > proposal.proposed_at))
+                                 OFFSET 0)))))))
+                         OFFSET 0)) OR (EXISTS ( SELECT
+                           FROM public.forgotten loss
+                          WHERE ((loss.ended_at > (statement_timestamp() - '1 day'::interval)) AND (loss.actions @> jsonb_build_array(jsonb_build_object('correction', jsonb_build_object('refund_key', r.refund_key)))) AND (NOT ((EXISTS ( SELECT
+                                   FROM public.proposals later
+                                  WHERE ((later.command = 'refund correct'::text) AND (later.proposed_at > loss.found_at) AND ((later.effect #>> '{0,details,refund_key}'::text[]) = (r.refund_key)::text))
+                                 OFFSET 0)) OR (EXISTS ( SELECT
+                                   FROM public.operator_actions
+                                  WHERE (((operator_actions.details ->> 'refund_key'::text) = (r.refund_key)::text) AND (operator_actions.action = 'refund_corrected'::text) AND (operator_actions.acted_at > loss.found_at))
+                                 OFFSET 0)))))
+                         OFFSET 0))) THEN 'correction_proposed'::text
+                        ELSE NULL::text
+                    END,
                     CASE
                         WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
                         WHEN ((p.missing_minor = 0) OR (place.stage <> ALL (ARRAY['connector'::text, 'file'::text]))) THEN NULL::text
@@ -3536,13 +3562,37 @@ CREATE VIEW public.transfer_gate AS
             place.stage,
             false,
                 CASE
+                    WHEN (r.correction_stage <> 'unknown'::text) THEN 'corrected'::text
                     WHEN place.data_loss THEN 'data_loss'::text
                     WHEN ((b.refund_key IS NULL) AND (EXISTS ( SELECT
                        FROM (public.bank_credits c
                          JOIN public.bank_debits d ON ((d.bank_id = c.bank_id)))
                       WHERE ((c.credit_id = b.credit_id) AND (d.credit_id IS NULL) AND (d.booked_as IS NULL) AND (COALESCE(d.kind, 'reversal'::text) = 'reversal'::text) AND (NOT d.takes_nothing) AND COALESCE((translate(d.account, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text) = translate(c.account, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)), true) AND ((d.takes_back = COALESCE(c.part_of, c.statement_line)) OR ((d.bank_reference <> ''::text) AND (translate(d.bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text) = translate(c.bank_reference, 'abcdefghijklmnopqrstuvwxyz '::text, 'ABCDEFGHIJKLMNOPQRSTUVWXYZ'::text)))))
                      OFFSET 0))) THEN 'charged_back'::text
-                    ELSE COALESCE(( SELECT
+                    ELSE COALESCE(
+                    CASE
+                        WHEN (r.correction_stage IS NOT NULL) THEN 'corrected'::text
+                        WHEN ((EXISTS ( SELECT
+                           FROM public.proposals proposal
+                          WHERE ((proposal.command = 'refund correct'::text) AND ((proposal.effect #>> '{0,details,refund_key}'::text[]) = (r.refund_key)::text) AND (((proposal.state = ANY (ARRAY['proposed'::text, 'approved'::text])) AND (proposal.expires_at > statement_timestamp())) OR ((proposal.state = ANY (ARRAY['proposed'::text, 'approved'::text, 'refused'::text])) AND (LEAST(proposal.expires_at, proposal.carried_out_at) > (statement_timestamp() - '1 day'::interval)) AND (NOT ((EXISTS ( SELECT
+                                   FROM public.proposals later
+                                  WHERE ((later.command = 'refund correct'::text) AND (later.proposed_at > proposal.proposed_at) AND ((later.effect #>> '{0,details,refund_key}'::text[]) = (r.refund_key)::text))
+                                 OFFSET 0)) OR (EXISTS ( SELECT
+                                   FROM public.operator_actions
+                                  WHERE (((operator_actions.details ->> 'refund_key'::text) = (r.refund_key)::text) AND (operator_actions.action = 'refund_corrected'::text) AND (operator_actions.acted_at > proposal.proposed_at))
+                                 OFFSET 0)))))))
+                         OFFSET 0)) OR (EXISTS ( SELECT
+                           FROM public.forgotten loss
+                          WHERE ((loss.ended_at > (statement_timestamp() - '1 day'::interval)) AND (loss.actions @> jsonb_build_array(jsonb_build_object('correction', jsonb_build_object('refund_key', r.refund_key)))) AND (NOT ((EXISTS ( SELECT
+                                   FROM public.proposals later
+                                  WHERE ((later.command = 'refund correct'::text) AND (later.proposed_at > loss.found_at) AND ((later.effect #>> '{0,details,refund_key}'::text[]) = (r.refund_key)::text))
+                                 OFFSET 0)) OR (EXISTS ( SELECT
+                                   FROM public.operator_actions
+                                  WHERE (((operator_actions.details ->> 'refund_key'::text) = (r.refund_key)::text) AND (operator_actions.action = 'refund_corrected'::text) AND (operator_actions.acted_at > loss.found_at))
+                                 OFFSET 0)))))
+                         OFFSET 0))) THEN 'correction_proposed'::text
+                        ELSE NULL::text
+                    END, ( SELECT
                             CASE
                                 WHEN (p.funded_at IS NULL) THEN 'charged_back'::text
                                 WHEN ((p.missing_minor = 0) OR (place.stage <> ALL (ARRAY['connector'::text, 'file'::text]))) THEN NULL::text
@@ -4585,6 +4635,8 @@ CREATE INDEX postings_of_seller_idx ON public.postings USING btree (shop_id, sel
 CREATE INDEX postings_rare_idx ON public.postings USING btree (kind) WHERE (kind = ANY (ARRAY['credit_came_again'::text, 'credit_sent_back'::text, 'difference_returned'::text, 'own_money_in'::text, 'own_money_out'::text, 'return_cost_borne'::text, 'shortage_borne'::text, 'shortage_returned'::text]));
 
 CREATE INDEX postings_xact_idx ON public.postings USING btree (xact);
+
+CREATE INDEX proposals_corrections_idx ON public.proposals USING btree (((effect #>> '{0,details,refund_key}'::text[]))) WHERE (command = 'refund correct'::text);
 
 CREATE INDEX proposals_open_idx ON public.proposals USING btree (proposal_id) WHERE (state = ANY (ARRAY['given'::text, 'proposed'::text, 'approved'::text]));
 

@@ -69,6 +69,11 @@ def refund_outcome_id(outcome: RefundOutcome, refund_key: UUID, attempt: int) ->
     return derive_id(f"{outcome}{attempt_suffix(attempt)}", refund_key)
 
 
+def refund_corrected_id(refund_key: UUID, attempt: int, cancelled_minor: int) -> UUID:
+    """Include all that corrections have returned: an attempt that was never submitted can have several."""
+    return derive_id(f"refund.failed:corrected:{attempt}:{cancelled_minor}", refund_key)
+
+
 def surplus_changed_id(cause_id: UUID, before_minor: int, after_minor: int) -> UUID:
     """Include the amounts: a replay may group the provider's lines differently, and report another change."""
     return derive_id(f"order_surplus_changed:{before_minor}:{after_minor}", cause_id)

@@ -118,6 +118,7 @@ PURPOSE_OF: Final[Mapping[PostingKind, Purpose]] = {
     PostingKind.REFUND_RESERVED: Purpose((CauseKind.REFUND_PART,), InTotals.HOLD_CHANGE),
     PostingKind.REFUND_RECOVERED: Purpose((CauseKind.REFUND_PART,), InTotals.UNUSED),
     PostingKind.REFUND_CANCELLED: Purpose((CauseKind.REFUND_PART,), InTotals.UNUSED),
+    PostingKind.REFUND_CORRECTED: Purpose((CauseKind.CLAWBACK,), InTotals.UNUSED),
     PostingKind.REFUND_SETTLED: Purpose((CauseKind.REFUND_PART,), InTotals.HOLD_CHANGE),
     PostingKind.REFUND_RETURNED: Purpose((CauseKind.REFUND_PART,), InTotals.UNUSED),
     PostingKind.REFUND_TAKEN_BACK: Purpose((CauseKind.DEDUCTION,), InTotals.HOLD_CHANGE),

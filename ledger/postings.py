@@ -85,6 +85,7 @@ class PostingKind(StrEnum):
     REFUND_RESERVED = "refund_reserved"
     REFUND_RECOVERED = "refund_recovered"  # for a refund after the release
     REFUND_CANCELLED = "refund_cancelled"
+    REFUND_CORRECTED = "refund_corrected"  # operators have reduced a bank refund after the release
     REFUND_SETTLED = "refund_settled"
     REFUND_RETURNED = "refund_returned"
     REFUND_TAKEN_BACK = "refund_taken_back"
@@ -182,6 +183,7 @@ ACCOUNTS_OF: dict[PostingKind, tuple[AccountKind, AccountKind]] = {
     PostingKind.REFUND_RESERVED: (AccountKind.HELD, AccountKind.REFUNDABLE),
     PostingKind.REFUND_RECOVERED: (AccountKind.RECOVERED, AccountKind.REFUNDABLE),
     PostingKind.REFUND_CANCELLED: (AccountKind.REFUNDABLE, AccountKind.INCOMING),
+    PostingKind.REFUND_CORRECTED: (AccountKind.REFUNDABLE, AccountKind.RECOVERED),
     PostingKind.REFUND_SETTLED: (AccountKind.REFUNDABLE, AccountKind.BANK_CASH),
     PostingKind.REFUND_RETURNED: (AccountKind.BANK_CASH, AccountKind.REFUNDABLE),
     PostingKind.REFUND_TAKEN_BACK: (AccountKind.REFUNDABLE, AccountKind.RECEIVED),

@@ -463,7 +463,7 @@ class HoldReduced(OutgoingData):
 
 
 class HoldRestored(HoldReduced):
-    """One `hold.reduced` is reversed or a card refund is cancelled, and `amount` is held again.
+    """One `hold.reduced` is reversed or operators take back a refund, and `amount` is held again.
 
     If the hold was released meanwhile, the shop gets `seller.debit_reversed` instead. `provider_refund` is as
     in the `hold.reduced`.
@@ -522,9 +522,14 @@ class RefundFailed(_RefundAnswer):
     With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid.
     A card refund fails with `reversed_by_provider` if its provider returned the money, which is reserved
     again, and with `cancelled` if operators returned its open amount to the sellers.
+
+    If operators have corrected a bank refund, `corrected_amount` replaces its amount, and the difference has
+    returned to the sellers. With `corrected`, `refund.settled` follows; with `cancelled`, nothing is sent.
+    Of several corrections, the lowest amount counts.
     """
 
     TYPE: ClassVar[str] = "refund.failed"
+    corrected_amount: int | None = None
 
 
 class LossAccepted(_Answer):

@@ -176,6 +176,15 @@ def write_debts(connection: Connection, debts: Mapping[SellerCurrency, int]) -> 
     )
 
 
+def find_advance(connection: Connection, key: SellerCurrency) -> int:
+    """Return how much of a seller's locked debt the shop has advanced for refunds."""
+    query = text("""
+        SELECT advanced_minor FROM receivables
+        WHERE (shop_id, seller_id, currency) = (:shop_id, :seller_id, :currency)
+    """)
+    return int(connection.scalar(query, key._asdict()) or 0)
+
+
 def add_advance(connection: Connection, key: SellerCurrency, amount_minor: int) -> None:
     """Record that the shop advanced this much of a seller's locked debt for a refund."""
     connection.execute(

@@ -122,8 +122,9 @@ CAUSES_OF_ORDERS: Final[Mapping[CauseKind, str]] = {
     CauseKind.ORDER: "SELECT payment_id, payment_id, CAST(NULL AS boolean) FROM candidates",
     CauseKind.HOLD: "SELECT hold_id, payment_id, NULL FROM holds",
     CauseKind.DEDUCTION: "SELECT part_id, payment_id, NULL FROM taken_parts",
+    # Of a refund's clawback, only its correction counts: that takes money out of `refundable`.
     CauseKind.CLAWBACK: """
-        SELECT claim_id, payment_id, NULL FROM claims JOIN holds USING (hold_id) WHERE cause <> 'refund'
+        SELECT claim_id, payment_id, nullif(cause = 'refund', false) FROM claims JOIN holds USING (hold_id)
     """,
     CauseKind.CARD_MOVEMENT: "SELECT movement_id, payment_id, NULL FROM card_movements",
     CauseKind.CARD_ADJUSTMENT: "SELECT adjustment_id, payment_id, NULL FROM card_adjustments",
@@ -152,7 +153,7 @@ _BALANCES: Final = f"""
            coalesce(sum(minor) FILTER (WHERE side.account = 'refundable'), 0) AS refundable
     FROM ({counted_sql(postings_near_sql("TABLE causes"))}) AS p
     JOIN causes ON causes.cause_id = p.cause_id
-     AND coalesce(funds = (kind IN ('payment_funded', 'shortage_borne')), true)
+     AND coalesce(funds = (kind IN ('payment_funded', 'shortage_borne', 'refund_corrected')), true)
     CROSS JOIN {SIDES}
     GROUP BY shop_id, payment_id
 """

@@ -100,6 +100,7 @@ def _describe_refund(refund: refunds.Refund) -> dict[str, object]:
         "order_id": refund.order_id,
         "seller_ids": refund.seller_ids,
         "amount": refund.amount_minor,
+        "corrected_amount": refund.corrected_minor,
         "outstanding": refund.outstanding_minor,
         "currency": refund.currency,
         "end_to_end_id": refund.end_to_end_id,

@@ -156,7 +156,11 @@ class ListedWithdrawal(Listed):
 
 
 class ListedRefund(Listed):
-    """A dispute's refund has the dispute's id. `outstanding` has not reached the buyer yet."""
+    """
+    A dispute's refund has the dispute's id. `outstanding` has not reached the buyer yet.
+
+    `corrected_amount` replaces `amount` if operators have corrected the refund.
+    """
 
     refund_id: str
     state: RefundState
@@ -164,6 +168,7 @@ class ListedRefund(Listed):
     order_id: str
     seller_ids: tuple[str, ...]
     amount: int
+    corrected_amount: int | None = None
     outstanding: int
     currency: str | None = None
     end_to_end_id: str | None = None

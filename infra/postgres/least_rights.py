@@ -169,8 +169,9 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 "postponed_until", "postponed_by", "missed_deadline", "renewed_at",
             )
         },
-        "refunds": {"u": _REFUND_STATE},
-        "refund_parts": {"u": _PART_STATE},
+        # It books operators' correction of a refund, which begins another attempt.
+        "refunds": {"u": (*_REFUND_STATE, "attempt", "end_to_end_id", "correction_stage")},
+        "refund_parts": {"u": (*_PART_STATE, "cancelled_minor")},
         "disputes": {
             "u": (
                 "state", "reason", "resolved_at", "resolution_hash", "awaits_line_since", "checked_at",
@@ -356,6 +357,7 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
                 _K.REFUND_RECOVERED,
                 _K.HOLD_CANCELLED,
                 _K.REFUND_CANCELLED,
+                _K.REFUND_CORRECTED,
                 _K.CARD_REFUND_OFFSET,
                 # A loss moves between sellers and shop, or a refund completes a short payment.
                 _K.CARD_FUNDED,

@@ -248,6 +248,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "dispute_holds": "ri",
         "refunds": "riu",
         "refund_parts": "riu",
+        "credit_returns": "r",
         "taken_parts": "riu",
         "claims": "riu",
         "receivables": "riu",

@@ -31,6 +31,7 @@ from tests.crash.order_scenarios import (
     a_buyer_gets_the_money_back,
     a_timer_was_lost,
     an_order_is_held_funded_and_released,
+    operators_correct_a_refund,
     the_bank_reverses_a_credit,
     the_relay_publishes_a_dead_workers_outbox,
 )
@@ -115,6 +116,7 @@ SCENARIOS = (
         day_seconds=LONG_DAY_SECONDS,
     ),
     Scenario(a_buyer_gets_the_money_back, ("ask_refund",), day_seconds=LONG_DAY_SECONDS),
+    Scenario(operators_correct_a_refund, ("correct_refund",), day_seconds=LONG_DAY_SECONDS),
     Scenario(
         an_unmatched_credit_is_returned,
         ("send_credit_back", "book_credit_return"),

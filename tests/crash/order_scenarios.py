@@ -131,6 +131,37 @@ def a_buyer_gets_the_money_back(site: Site, begin: Begin) -> None:
         assert site.bank.journal(row.end_to_end_id, "transfer_accepted") == 1
 
 
+def operators_correct_a_refund(site: Site, begin: Begin) -> None:
+    """A refund of 90.00 is corrected to 9.00 while its submission has no answer. The bank has rejected it."""
+    shop = site.shop
+    seller = fresh("s")
+    order = order_data(splits={seller: 10_000})
+    refund = fresh("r")
+    destination = f"return {order['bank_reference']}"
+    site.start()
+    site.bank.behaves("reject", destination)
+    shop.send_event("order.paid", order)
+    site.credits(order)
+    shop.wait_for_event("order.funded", order_id=order["order_id"])
+    parts = [{"seller_id": seller, "amount": 9_000}]
+    shop.send_event(
+        "refund.requested", {"refund_id": refund, "order_id": order["order_id"], "refunds": parts}
+    )
+    shop.wait_for_event("refund.failed", refund_id=refund)
+    site.wait_until_idle()
+    site.kill()
+    site.change("UPDATE refunds SET state = 'unknown', ended_at = NULL WHERE refund_id = :id", id=refund)
+    site.bank.behaves("settle", destination)
+    correction = ("--shop", shop.id, "--refund", refund, "--part", f"{seller}=9.00 CNY", "--why", "a slip")
+    site.run("refund", "correct", *correction, "--second-operator", "ben")
+    begin()
+    shop.wait_for_event("refund.settled", refund_id=refund)
+    site.wait_until_idle()
+    assert site.balance(seller) == {"held": 9_100}
+    paid = site.value("SELECT end_to_end_id FROM refunds WHERE refund_id = :id", id=refund)
+    assert site.bank.journal(paid, "transfer_accepted") == 1
+
+
 def the_bank_reverses_a_credit(site: Site, begin: Begin) -> None:
     """One credit is reversed in full and one in part; released money is clawed back from the seller once."""
     site.start()

@@ -217,7 +217,7 @@ def _check_item(order, item, lines):
         unclear = sum(item.unpaid for item in order.items) if is_unclear else 0
         check(abs(item.price - item.unpaid - price) <= order.nettable + unclear)
         # A refund of what was never paid lowers the price.
-        if not order.events("refund.failed", reason="cancelled"):
+        if not any(order.events("refund.failed", reason=reason) for reason in ("cancelled", "corrected")):
             accepted = sum(event["amount"] for event in order.events("hold.refunded", **hold))
             late = refunds + item.price - price - accepted
             check(late == _late_refunds_by_events(order, hold))

@@ -17,7 +17,7 @@ from tests.marketplace.passkey_stories import PASSKEY_STORIES
 from tests.marketplace.promises import Promise, money, require
 from tests.marketplace.seller import Seller
 from tests.marketplace.seller_stories import credit, race_the_payment_file
-from tests.marketplace.support_stories import SUPPORT_STORIES
+from tests.marketplace.support_stories import SUPPORT_STORIES, corrects_a_slip
 from tests.marketplace.terms import Terms
 
 INCIDENTS = Behaviours()
@@ -523,6 +523,11 @@ async def leaves_complaints_to_support(shop):
 
     stories = itertools.product(SUPPORT_STORIES, (False, True))
     await asyncio.gather(*(story(partial(new_cart, is_card)) for story, is_card in stories))
+
+
+@in_own_shop()
+async def refunds_too_much(shop):
+    await corrects_a_slip(await _new_cart(shop, is_card=False), 6_00)
 
 
 # These would delay every shop, so they run after the trading, one at a time.

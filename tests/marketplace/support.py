@@ -14,6 +14,14 @@ async def propose_resolution(order, dispute, item, amount, article=None):
     return await _propose(order, *command, *_options(item, amount, article))
 
 
+async def propose_correction(order, refund, item, amount):
+    """Propose that the buyer gets only `amount` of a refund."""
+    options = _options(item, amount, None) if amount else []
+    return await _propose(
+        order, "refund", "correct", f"--shop={order.shop.id}", f"--refund={refund}", *options
+    )
+
+
 async def approve(order, proposal):
     operators = order.shop.world.operators
 

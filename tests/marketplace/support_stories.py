@@ -1,10 +1,13 @@
 """Support refunds buyers and resolves disputes, while the shop may be deciding the same complaints."""
 
+import time
+from datetime import datetime
+
 from tests.marketplace import after_sale
-from tests.marketplace.clock import days
+from tests.marketplace.clock import DAY_SECONDS, days
 from tests.marketplace.operators import Refused
 from tests.marketplace.promises import Broken, Promise, require
-from tests.marketplace.support import approve, propose_refund, propose_resolution
+from tests.marketplace.support import approve, propose_correction, propose_refund, propose_resolution
 
 _REFUND = 20_00
 
@@ -97,6 +100,29 @@ async def _is_resolved_by_the_shop_first(new_cart):
     dispute, resolution = await _dispute_a_proposed_refund(order)
     await after_sale.uphold(order, dispute, order.items[0], 2 * _REFUND)
     await _expect_refusal(order, approve(order, resolution), "refunded since")
+    await order.ends()
+
+
+async def corrects_a_slip(order, meant):
+    """The shop refunds a whole share instead of `meant`. Payouts resume before the correction is approved."""
+    item = order.items[0]
+    refund = order.shop.new_id("r")
+    await order.report()
+    async with order.shop.world.operators.pausing_payouts(order.shop):
+        await order.send("refund.requested", refund_id=refund, refunds=item.part(item.price))
+        order.pay()
+        await order.funded()
+        proposal = await propose_correction(order, refund, item, meant)
+    await days(1)
+    approved_at = time.time()
+    await approve(order, proposal)
+    after_sale.take_back(order, item, meant)
+    await order.shop.event("refund.failed", order_id=order.id, corrected_amount=meant)
+    hold = {"order_id": order.id, "seller_id": item.seller.id}
+    released = await order.shop.event("hold.released", Promise.SELLER, **hold)
+    held_seconds = datetime.fromisoformat(released["released_at"]).timestamp() - approved_at
+    is_full = held_seconds >= order.protection_days * DAY_SECONDS
+    require(is_full, Promise.BUYER, "a corrected share was released without a full new period", order)
     await order.ends()
 
 

@@ -3,6 +3,9 @@ SQL for operators' refunds and resolutions that a restore has lost, and that no 
 
 The broker's checkpoints list them, so they are known before the replay begins. Until operators repeat one,
 or end the data loss, its money is neither released nor refunded again, and the shop cannot decide anew.
+
+So with a lost correction of a refund. The replay brings that refund back with its wrong amount, and the gate
+holds it until the repeat, or for a day beyond the end of the data loss.
 """
 
 from collections import Counter
@@ -10,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, Literal
+from uuid import UUID
 
 import msgspec
 from sqlalchemy import Connection, select, text
@@ -20,6 +24,9 @@ from ledger.states import DisputeState, HoldState, RefundState
 from workers.business_keys import OrderKey
 
 Origin = Literal["refund", "dispute"]
+# The names under which checkpoints list a correction, and an open proposal of one.
+CORRECTED: Final = "refund_corrected"
+CORRECTION_PROPOSED: Final = "correction_proposed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +60,25 @@ class OperatorDecision:
     @property
     def fees_minor(self) -> dict[SellerId, int]:
         return {part.seller_id: part.fee_minor for part in self.parts if part.fee_minor is not None}
+
+
+@dataclass(frozen=True, slots=True)
+class RefundCorrection:
+    """`parts` are what the buyer still gets. `stage` is the gate's, for the transfer of `attempt`."""
+
+    refund_key: UUID
+    shop_id: ShopId
+    order_id: OrderId
+    origin: Origin
+    refund_id: str
+    currency: str
+    parts: tuple[DecidedPart, ...]
+    attempt: int
+    stage: str
+
+    @property
+    def amounts_minor(self) -> dict[SellerId, int]:
+        return {part.seller_id: part.amount_minor for part in self.parts}
 
 
 def list_parts(
@@ -95,8 +121,9 @@ def find_missing_decisions(connection: Connection) -> list[OperatorDecision]:
 
 
 def find_withheld_orders(connection: Connection) -> set[OrderKey]:
-    """Return the orders whose money is not released, because a lost decision has refunded some of it."""
-    return {decision.order for decision in find_missing_decisions(connection) if decision.parts}
+    """Return the orders whose money is not released, because a lost decision has refunded or renewed it."""
+    refunded = {decision.order for decision in find_missing_decisions(connection) if decision.parts}
+    return refunded | {(lost.shop_id, lost.order_id) for lost in find_missing_corrections(connection)}
 
 
 def sum_lost_refunds(connection: Connection, order: OrderKey) -> Counter[SellerId]:
@@ -144,3 +171,43 @@ def _is_money_gone(connection: Connection, decision: OperatorDecision) -> bool:
         if decision.amounts_minor.get(hold.seller_id, 0) > left_minor:
             return True
     return False
+
+
+_LISTED_CORRECTIONS: Final = text(f"""
+    SELECT action -> 'correction' FROM forgotten, jsonb_array_elements(actions) AS action
+    WHERE state <> 'ended' AND action ->> 'action' = '{CORRECTED}'
+      AND jsonb_typeof(action -> 'correction') = 'object'
+    ORDER BY CAST(action ->> 'at' AS timestamptz)
+""")
+
+
+def find_lost_corrections(connection: Connection) -> dict[RefundCorrection, Standing]:
+    """Return the corrections of the data losses that have not ended, oldest first."""
+    listed = [msgspec.convert(stored, RefundCorrection) for stored in connection.scalars(_LISTED_CORRECTIONS)]
+    return {correction: _find_correction_standing(connection, correction) for correction in listed}
+
+
+def find_missing_corrections(connection: Connection) -> list[RefundCorrection]:
+    """Return the lost corrections that operators have yet to repeat."""
+    lost = find_lost_corrections(connection)
+    return [correction for correction, standing in lost.items() if standing is Standing.MISSING]
+
+
+def _find_correction_standing(connection: Connection, correction: RefundCorrection) -> Standing:
+    state = connection.scalar(select(refunds.c.state).filter_by(refund_key=correction.refund_key))
+    # A refund that the replay has rejected takes nothing, but the buyer may lack what the correction left.
+    if state == RefundState.REJECTED:
+        return Standing.OVERTAKEN
+    query = select(*refund_parts.c["seller_id", "corrected_minor"]).filter_by(
+        refund_key=correction.refund_key
+    )
+    parts = connection.execute(query).all()
+    kept_minor = correction.amounts_minor
+    # A later correction can only have lowered the amounts.
+    is_repeated = bool(parts) and all(
+        part.corrected_minor is not None and part.corrected_minor <= kept_minor.get(part.seller_id, 0)
+        for part in parts
+    )
+    if is_repeated:
+        return Standing.REPEATED
+    return Standing.OVERTAKEN if state == RefundState.SETTLED else Standing.MISSING

@@ -11,8 +11,8 @@ from datetime import UTC, date, datetime, timedelta
 from enum import StrEnum
 
 from accounting.amounts import money
-from workers.escrow.disputes.operator_decisions import repeat_command
-from workers.ordering.lost_decision_store import OperatorDecision
+from workers.escrow.disputes.operator_decisions import repeat_command, repeat_correction_command
+from workers.ordering.lost_decision_store import OperatorDecision, RefundCorrection
 from workers.payout.instructions import BankStatus, ListedTransfer
 
 # How long a withdrawal that the bank may have paid waits for money that a replay has put on hold again.
@@ -319,6 +319,21 @@ def lost_decision(decision: OperatorDecision, *, is_overtaken: bool) -> Decision
         detail += "\nits money has been released or refunded since, or its dispute was resolved differently"
         return Decision(DiscrepancyKind.DECISION_OVERTAKEN, subject, detail, _CORRECT_BY_HAND)
     return Decision(DiscrepancyKind.DECISION_LOST, subject, f"{detail}\n{repeat_command(decision)}", _REPEAT)
+
+
+def lost_correction(correction: RefundCorrection, *, is_overtaken: bool) -> Decision:
+    """Return the finding for operators' correction of a refund that the database lacks."""
+    kept = money(sum(correction.amounts_minor.values()), correction.currency)
+    detail = (
+        f"lost: correction of refund {correction.refund_id} of order {correction.order_id};"
+        f" the buyer gets {kept}"
+    )
+    subject = f"{correction.shop_id}/{correction.refund_id}"
+    if is_overtaken:
+        detail += "\nthe refund has been paid or rejected since"
+        return Decision(DiscrepancyKind.DECISION_OVERTAKEN, subject, detail, _CORRECT_BY_HAND)
+    command = repeat_correction_command(correction)
+    return Decision(DiscrepancyKind.DECISION_LOST, subject, f"{detail}\n{command}", _REPEAT)
 
 
 def dump_of_another_server() -> Decision:

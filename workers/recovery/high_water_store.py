@@ -26,7 +26,14 @@ from ledger.ids import SellerId, ShopId
 from workers.escrow.disputes.operator_decisions import ACTIONS
 from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption
 from workers.escrow.interruptions.store import find_in_force
-from workers.ordering.lost_decision_store import OperatorDecision, list_parts
+from workers.ordering.lost_decision_store import (
+    CORRECTED,
+    CORRECTION_PROPOSED,
+    OperatorDecision,
+    Origin,
+    RefundCorrection,
+    list_parts,
+)
 from workers.ordering.replay_store import find_all_processed_until
 from workers.recovery.stream_gaps import Gap
 
@@ -48,7 +55,8 @@ class ListedAction:
     An operator's action, with enough detail to repeat it.
 
     An open proposal to refund is listed too, as `refund_proposed` with its order and `seller_ids`. If it is
-    lost, the view `refund_proposals` still holds those shares.
+    lost, the view `refund_proposals` still holds those shares. Likewise, the gate holds the refund of a lost
+    `correction`, whether that was made or only proposed.
     """
 
     at: datetime
@@ -57,6 +65,7 @@ class ListedAction:
     subject: str
     decision: OperatorDecision | None = None
     seller_ids: tuple[SellerId, ...] = ()
+    correction: RefundCorrection | None = None
 
 
 class HighWaterMark(Struct, frozen=True):
@@ -246,6 +255,15 @@ _OPEN_PROPOSALS = f"""
       AND held.seller_ids IS NOT NULL
     ORDER BY r.proposed_at DESC LIMIT :most
 """
+_CORRECTION_PROPOSALS = """
+    proposals WHERE command = 'refund correct' AND effect #>> '{0,details,refund_key}' IS NOT NULL"""
+_OPEN_CORRECTIONS = f"""
+    SELECT proposed_at, proposed_by, '{CORRECTION_PROPOSED}', effect #>> '{{0,subject}}',
+           effect #> '{{0,details}}', CAST('{{}}' AS text[])
+    FROM {_CORRECTION_PROPOSALS} AND state IN ('proposed', 'approved')
+      AND proposed_at > statement_timestamp() - CAST(:proposals_reach AS interval)
+    ORDER BY proposed_at DESC LIMIT :most
+"""
 
 
 def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
@@ -256,14 +274,14 @@ def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
                     CAST('{{}}' AS text[])
              FROM (SELECT * FROM operator_actions ORDER BY action_id DESC LIMIT :most) AS newest
              WHERE acted_at > statement_timestamp() - CAST(:reach AS interval) ORDER BY action_id)
-            UNION ALL ({_OPEN_PROPOSALS})
+            UNION ALL ({_OPEN_PROPOSALS}) UNION ALL ({_OPEN_CORRECTIONS})
         """),
         {
             "characters": _SUBJECT_CHARACTERS,
             "most": _ACTIONS_AT_MOST,
             "reach": _ACTIONS_REACH,
             "proposals_reach": _PROPOSALS_REACH,
-            "decisions": [*ACTIONS.values()],
+            "decisions": [*ACTIONS.values(), CORRECTED],
         },
     )
     actions = [
@@ -274,6 +292,7 @@ def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
             subject=subject,
             decision=_read_decision(action, subject, details),
             seller_ids=tuple(seller_ids),
+            correction=_read_correction(action, subject, details),
         )
         for acted_at, operator, action, subject, details, seller_ids in rows
     ]
@@ -282,7 +301,7 @@ def _find_actions(connection: Connection) -> tuple[ListedAction, ...]:
 
 def _read_decision(action: str, subject: str, details: Mapping[str, Any] | None) -> OperatorDecision | None:
     """Return the refund or resolution that an action has logged. Earlier releases did not log its order."""
-    if details is None or "order" not in details:
+    if action not in ACTIONS.values() or details is None or "order" not in details:
         return None
     shop_id, _, subject_id = subject.partition("/")
     return OperatorDecision(
@@ -293,6 +312,23 @@ def _read_decision(action: str, subject: str, details: Mapping[str, Any] | None)
         currency=details["currency"],
         parts=list_parts(details["parts"], details.get("named_fees", {})),
         new_period=details.get("new_period", False),
+    )
+
+
+def _read_correction(action: str, subject: str, details: Mapping[str, Any] | None) -> RefundCorrection | None:
+    if action not in {CORRECTED, CORRECTION_PROPOSED} or details is None:
+        return None
+    origin: Origin = "dispute" if "dispute" in details else "refund"
+    return RefundCorrection(
+        refund_key=UUID(details["refund_key"]),
+        shop_id=ShopId(subject.partition("/")[0]),
+        order_id=details["order"],
+        origin=origin,
+        refund_id=details[origin],
+        currency=details["currency"],
+        parts=list_parts(details["parts"], {}),
+        attempt=details["attempt"],
+        stage=details["stage"],
     )
 
 
@@ -314,12 +350,15 @@ def find_forgotten_actions(
         before = mark
     recorded_times = set(
         connection.execute(
-            text("""
+            text(f"""
                 SELECT acted_at FROM operator_actions WHERE acted_at = ANY(CAST(:moments AS timestamptz[]))
                 UNION ALL
                 SELECT proposed_at FROM refund_proposals
                 WHERE proposed_at = ANY(CAST(:moments AS timestamptz[])) AND proposal_id IS NOT NULL
                   AND order_id IS NOT NULL
+                UNION ALL
+                SELECT proposed_at FROM {_CORRECTION_PROPOSALS}
+                  AND proposed_at = ANY(CAST(:moments AS timestamptz[]))
             """),
             {"moments": array_of([action.at for action in listed_actions])},
         ).scalars()

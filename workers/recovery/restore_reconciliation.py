@@ -24,7 +24,7 @@ from banks.iso20022.payments.bank_list import describe_period
 from banks.iso20022.payments.completeness_store import find_list_start, find_unproven_losses
 from infra.postgres.states import LossState
 from infra.settings import Settings
-from workers.ordering.lost_decision_store import Standing, find_lost_decisions
+from workers.ordering.lost_decision_store import Standing, find_lost_corrections, find_lost_decisions
 from workers.payout.bank import Bank, BankUnavailable, HttpBank
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
@@ -39,6 +39,7 @@ from workers.recovery.decisions import (
     credits_without_orders,
     debit_without_payment,
     dump_of_another_server,
+    lost_correction,
     lost_decision,
     may_be_old,
     payments_in_doubt,
@@ -193,6 +194,9 @@ def _other_decisions(connection: Connection) -> Iterator[Decision]:
     for decision, standing in find_lost_decisions(connection).items():
         if standing is not Standing.REPEATED:
             yield lost_decision(decision, is_overtaken=standing is Standing.OVERTAKEN)
+    for correction, standing in find_lost_corrections(connection).items():
+        if standing is not Standing.REPEATED:
+            yield lost_correction(correction, is_overtaken=standing is Standing.OVERTAKEN)
     yield from credits_without_orders(store.find_open_credits(connection))
     yield from find_debit_decisions(connection)
 

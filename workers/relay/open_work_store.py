@@ -48,6 +48,7 @@ CHARGEBACKS: Final = _either(
 )
 OPEN_LINES: Final = _any("settlement_lines", IS_OPEN_LINE)
 OPEN_REFUNDS: Final = _any("refunds", is_open_refund_sql("refunds"))
+FAILED_REFUNDS: Final = _any("refunds", "state = 'failed'")
 LOSSES_OR_REFUNDS: Final = _either(_WAITING_LOSSES, OPEN_REFUNDS)
 OPEN_CARD_CASES: Final = _either(
     _any("card_notices", is_early_notice_sql("card_notices")),

@@ -65,6 +65,7 @@ from workers.ordering.store import leave_out_deferred
 from workers.payment.settlements.handlers import resume_settlements
 from workers.payment.statement_entries import overdue_store
 from workers.payment.statement_entries.store import close_statements
+from workers.payout.refunds import correction_store
 from workers.payout.refunds.credit_return_store import CREDIT_RETURNS
 from workers.payout.refunds.store import REFUNDS
 from workers.payout.transfers.instruction_store import InstructionTable, take_resolved_to_check
@@ -371,7 +372,16 @@ def _resume_refunds(work: UnitOfWork, scan: Round) -> int:
         submit=lambda ids: SubmitRefund(refund_keys=ids),
         check=lambda ids, tries: CheckRefund(refund_keys=ids, tries=tries),
     )
-    return len(stuck)
+    # Nothing announces the end of a proposal, so the refunds that it holds are retried; they are not overdue.
+    return len(stuck) - correction_store.count_proposed(work.connection, keys) if stuck else 0
+
+
+def _resume_corrections(work: UnitOfWork, scan: Round) -> int:
+    ids = correction_store.find_overdue_payments(
+        work.connection, grace_seconds=scan.grace_seconds, limit=_LIMIT
+    )
+    work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
+    return len(ids)
 
 
 def _resume_returns(work: UnitOfWork, scan: Round) -> int:
@@ -459,6 +469,9 @@ JOBS: Final = (
     ScanPart("holds_within_limit", ESCROW_RELEASE, open_work.HOLDS_OVER_LIMIT, _resume_holds_within_limit),
     ScanPart("holds_awaiting_fee", ESCROW_RELEASE, open_work.OPEN_LINES, _resume_holds_awaiting_fee),
     ScanPart("clawbacks", ESCROW_RELEASE, open_work.CHARGEBACKS, _resume_clawbacks, "unsettled_claims"),
+    ScanPart(
+        "corrections", ESCROW_RELEASE, open_work.FAILED_REFUNDS, _resume_corrections, "unsettled_claims"
+    ),
     ScanPart("card_orders", ESCROW_RELEASE, open_work.LOSSES_OR_REFUNDS, _resume_card_orders),
     ScanPart("card_cases", ESCROW_RELEASE, open_work.OPEN_CARD_CASES, _resume_cases),
     ScanPart("credits", PAYMENT_MATCH, open_work.CREDITS_OR_REVERSALS, _resume_credits, "matchable_credits"),

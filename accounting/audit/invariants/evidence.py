@@ -41,7 +41,7 @@ _CAUSES: Final = (
            FROM taken_parts AS t JOIN holds AS h ON (h.hold_id, h.payment_id) = (t.hold_id, t.payment_id)""",
     ),
     _Cause(
-        (_K.CLAIM_TAKEN, _K.CLAIM_OWED, _K.FEE_RETURNED),
+        (_K.CLAIM_TAKEN, _K.CLAIM_OWED, _K.FEE_RETURNED, _K.REFUND_CORRECTED),
         "SELECT claim_id, shop_id, seller_id, currency FROM claims",
     ),
     _Cause(

@@ -46,6 +46,7 @@ ALWAYS: Final = {
     "provider match": "settlement_matched",
     "provider resolve": "settlement_line_resolved",
     "refund cancel": "refund_cancelled",
+    "refund correct": "refund_corrected",
     "refund end": "refund_ended",
     "refund request": "refund_requested",
     "seller credit": "seller_credited",

@@ -33,10 +33,12 @@ def _start_was_reported_sql(start: str) -> str:
         FROM events AS e WHERE e.event_id = {derived_id(label, "h.hold_id")}), false)"""
 
 
-# For a renewed hold `h`: the resolution of one of its disputes has asked for that.
+# For a renewed hold `h`: the resolution of one of its disputes has asked for that, or a refund was corrected.
 _RENEWAL_WAS_REQUESTED: Final = """EXISTS (
     SELECT FROM dispute_holds AS f JOIN disputes AS d USING (dispute_key)
     WHERE f.hold_id = h.hold_id AND d.new_period
+    UNION ALL
+    SELECT FROM refund_parts WHERE hold_id = h.hold_id AND corrected_minor < amount_minor
 )"""
 
 # For a postponed hold `h`: its event gives this deadline, and has the shop's request or operators behind it.

@@ -4,12 +4,21 @@ from typing import Final
 
 from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.shop_costs import highest_limit_sql
-from accounting.derived_ids import attempt_suffix, derived_id
+from accounting.derived_ids import attempt_suffix, derived_id, posting_of
 from ledger.money import BASIS_POINTS
 from ledger.postings import PostingKind
 
 _CAUSE: Final = derived_id("'refund_part:' || one.hold_id || " + attempt_suffix("tried"), "one.refund_key")
 _ADVANCE_LIMIT: Final = highest_limit_sql("shop_refund_advance_changed", "c")
+
+# For a bank refund `r`: a part is not as operators last corrected it, or has returned more than they decided.
+_LACKS_ITS_CORRECTION: Final = """EXISTS (
+    SELECT FROM refund_parts AS part
+    WHERE part.refund_key = r.refund_key AND (
+        part.amount_minor - part.cancelled_minor >= part.corrected_minor AND part.corrected_minor = (
+            SELECT CAST(o.details -> 'parts' ->> part.seller_id AS bigint) FROM operator_actions AS o
+            WHERE o.action = 'refund_corrected' AND o.details ->> 'refund_key' = r.refund_key::text
+            ORDER BY o.action_id DESC LIMIT 1)) IS NOT TRUE)"""
 
 _REFUNDS_ADD_UP = f"""
     SELECT 'hold ' || h.hold_id AS example,
@@ -36,19 +45,23 @@ _REFUNDS_ADD_UP = f"""
                 OR p.cancelled_at IS NOT NULL AND r.state NOT IN ('cancelled', 'settled', 'failed')
                    AND NOT (r.state = 'waiting' AND r.attempt > 0)
                 OR r.state = 'cancelled' AND p.cancelled_at IS NULL AND card.withdrawn = 0
-                OR card.withdrawn <> CASE card.withdrawn WHEN 0 THEN 0 ELSE (
-                       SELECT sum(CAST(o.details ->> 'amount' AS bigint)) FROM operator_actions AS o
-                       WHERE o.action = 'refund_cancelled'
-                         AND o.details ->> 'refund_key' = r.refund_key::text) END
+                OR CASE WHEN card.withdrawn = 0 AND r.correction_stage IS NULL THEN false
+                        WHEN p.provider IS NULL THEN {_LACKS_ITS_CORRECTION}
+                        ELSE card.withdrawn <> (
+                            SELECT sum(CAST(o.details ->> 'amount' AS bigint)) FROM operator_actions AS o
+                            WHERE o.action = 'refund_cancelled'
+                              AND o.details ->> 'refund_key' = r.refund_key::text) END
                 OR coalesce(parts.settled, 0) - coalesce(parts.returned, 0) + coalesce(parts.cancelled, 0)
                    + coalesce(adjusted.minor, 0) + card.withdrawn
                    <> r.amount_minor - coalesce(taken.minor, 0)
                       - CASE r.state WHEN 'settled' THEN 0 ELSE coalesce(r.open_minor, r.amount_minor) END
                 -- Each further attempt needs a recorded operator action.
                 OR r.attempt <> CASE r.attempt WHEN 0 THEN 0 ELSE (
-                       SELECT count(*) FROM operator_actions AS o
-                       WHERE o.action IN ('refund_retried', 'refund_settled_by_hand')
-                         AND o.details ->> 'refund_key' = r.refund_key::text) END
+                       SELECT count(*) FILTER (WHERE o.action IN ('refund_retried', 'refund_settled_by_hand'))
+                              + count(DISTINCT o.details -> 'attempt') FILTER (
+                                  WHERE o.action = 'refund_corrected' AND o.details ->> 'stage' <> 'holdfast'
+                                    AND CAST(o.details ->> 'attempt' AS integer) < r.attempt)
+                       FROM operator_actions AS o WHERE o.details ->> 'refund_key' = r.refund_key::text) END
            END
     FROM refunds AS r
     LEFT JOIN payments AS p ON p.payment_id = r.payment_id
@@ -88,7 +101,7 @@ _REFUNDS_ADD_UP = f"""
         ) AS booked ON booked.cause_id = part.cause_id
         GROUP BY part.refund_key
     ) AS parts ON parts.refund_key = r.refund_key
-    -- A card refund settles in parts, may reopen, and operators may cancel what is open.
+    -- A card refund settles in parts, and may reopen. Operators may cancel what is open of any refund.
     LEFT JOIN (
         SELECT refund_key, sum(cancelled_minor) AS withdrawn FROM refund_parts GROUP BY refund_key
     ) AS card ON card.refund_key = r.refund_key
@@ -209,12 +222,18 @@ _CLAWBACKS_ADD_UP = f"""
     FROM claims AS c
     LEFT JOIN holds AS h ON h.hold_id = c.hold_id
     CROSS JOIN LATERAL ({_taken_by_clawbacks("c")}) AS total
-    -- Cancelling a card refund reverses its clawback, and books another for what the provider has paid.
+    -- Cancelling or correcting a refund reverses its clawback, and books another for the rest.
     CROSS JOIN LATERAL (
         SELECT coalesce(bool_or(a.booked_at = c.returned_at), false) AS is_cancelled,
                coalesce(bool_or(a.booked_at = c.made_at), false) AS is_rest
-        FROM card_adjustments AS a
-        WHERE a.payment_id = h.payment_id AND a.kind = '{PostingKind.CARD_REFUND_CANCELLED}'
+        FROM (
+            SELECT booked_at FROM card_adjustments
+            WHERE payment_id = h.payment_id AND kind = '{PostingKind.CARD_REFUND_CANCELLED}'
+            UNION ALL
+            SELECT corrected.booked_at FROM claims AS reversed
+            CROSS JOIN LATERAL {posting_of(PostingKind.REFUND_CORRECTED, "reversed.claim_id")} AS corrected
+            WHERE reversed.hold_id = c.hold_id AND reversed.returned_at IS NOT NULL
+        ) AS a
     ) AS undone
     WHERE c.cause = 'refund'
 """

@@ -31,7 +31,7 @@ DISPLAY: Final = Display(
             "fee_taken": "shop's fee",
             "part_fee_taken": "shop's fee",
             "held_taken_back": "deduction from the hold",
-            "refund_taken_back": "chargeback from the refund",
+            "refund_taken_back": "deduction from the refund",
             "difference_borne": "bank charge covered by the shop",
             "difference_cost": "bank charge booked as a cost",
             "claim_taken": "clawback from the balance",

@@ -108,6 +108,7 @@ _RECOVERED_CHANGES: Final[Mapping[Heading, tuple[str, ...]]] = {
     ),
     Heading(Section.RECOVERED, "recovered_refunds", "Refunds after release"): (
         PostingKind.REFUND_RECOVERED,
+        PostingKind.REFUND_CORRECTED,
         PostingKind.CARD_REFUND_CANCELLED,
     ),
     Heading(Section.RECOVERED, "recovered_chargebacks", "Chargebacks after release"): (
@@ -167,6 +168,7 @@ KIND_NAMES: Final[Mapping[str, str]] = {
     PostingKind.REFUND_RECOVERED: "Refunds accepted after release",
     PostingKind.REFUND_SETTLED: "Refunds paid by the bank",
     PostingKind.REFUND_RETURNED: "Refunds returned by the bank",
+    PostingKind.REFUND_CORRECTED: "Refunds after release corrected",
     PostingKind.REFUND_CANCELLED: "Refunds of unpaid orders cancelled",
     PostingKind.REFUND_TAKEN_BACK: "Refunds reduced by chargebacks, or cancelled",
     PostingKind.REFUND_RESTORED: "Reduced refunds restored",

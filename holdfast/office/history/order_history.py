@@ -25,6 +25,7 @@ from ledger.event_ids import (
     dispute_event_id,
     loss_unassigned_id,
     possible_event_ids,
+    refund_corrected_id,
     refund_outcome_id,
     surplus_changed_id,
 )
@@ -57,7 +58,7 @@ _OPTIONAL: Final = frozenset(
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
     | {"requires_delivery", "missed_deadline", "renewed_at"}
     | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case", "has_deduction"}
-    | {"awaits_sellers"}
+    | {"awaits_sellers", "is_cancelled_refund"}
 )
 
 _PAYMENTS: Final = f"""
@@ -171,7 +172,9 @@ _DISPUTES: Final = f"""
 _REFUNDS: Final = """
     SELECT refund_key, refund_id, origin, event_id, state, reason, amount_minor, currency,
            end_to_end_id, attempt, requested_at, ended_at, refused_at, doubted_at, open_minor, bank_said,
-           CASE WHEN bank_said IS NOT NULL THEN touched_at END AS bank_said_at
+           CASE WHEN bank_said IS NOT NULL THEN touched_at END AS bank_said_at,
+           (SELECT CAST(nullif(sum(cancelled_minor), 0) AS bigint) FROM refund_parts
+            WHERE refund_key = refunds.refund_key) AS cancelled_minor
     FROM refunds WHERE shop_id = :shop AND order_id = :order ORDER BY requested_at
 """
 # The credit returns: parts of the order's refunds, and credits that operators sent back.
@@ -185,10 +188,12 @@ _RETURNS: Final = """
       AND (b.refund_key IS NULL OR (r.shop_id, r.order_id) = (:shop, :order))
     ORDER BY b.created_at
 """
-# The order's partial chargebacks.
+# The order's partial chargebacks, and what operators have returned of its refunds.
 _PARTS: Final = """
     SELECT t.part_id, t.hold_id, t.refund_key, h.seller_id, t.amount_minor, h.currency, t.taken_at,
-           t.returned_at, t.released_minor, nullif(t.is_provider_refund, false) AS is_provider_refund
+           t.returned_at, t.released_minor, nullif(t.is_provider_refund, false) AS is_provider_refund,
+           (SELECT true FROM hold_deductions(t.hold_id) AS d
+            WHERE d.part_id = t.part_id AND d.origin = 'cancelled_refund') AS is_cancelled_refund
     FROM taken_parts AS t JOIN holds AS h ON h.hold_id = t.hold_id
     WHERE t.hold_id = ANY(CAST(:holds AS uuid[])) ORDER BY t.taken_at
 """
@@ -418,6 +423,12 @@ def _other_event_ids(
         dispute_answer_id(type_, shop_id, row["dispute_id"])
         for type_ in ("dispute.opened", "dispute.resolved")
         for row in states["disputes"]
+    ]
+    ids += [
+        refund_corrected_id(row["refund_key"], attempt, row["cancelled_minor"])
+        for row in states["refunds"]
+        if row["cancelled_minor"]
+        for attempt in range(row["attempt"] + 1)
     ]
     ids += [dispute_answer_id("refund.requested", shop_id, row["refund_id"]) for row in states["refunds"]]
     ids += [

@@ -343,6 +343,7 @@ class History:
             case "claims", _:
                 amount_minor = _find_sellers_part(row, column) or row["amount_minor"] + row["fee_minor"]
             case "refunds", "ended_at" if row["state"] == RefundState.SETTLED:
+                amount_minor -= row.get("cancelled_minor") or 0
                 amount_minor -= sum(
                     part["amount_minor"]
                     for part in self.states["taken_parts"]
@@ -412,8 +413,9 @@ def _sentence(table: str, column: str, row: Row, usual: str) -> str:
         return _FREEZE_ENDED if column == "resolved_at" and "ended_by_case" in row else _FREEZES[column]
     if table == "claims" and not _find_sellers_part(row, column):
         return _COMMISSION_ONLY[column]
-    if row.get("is_provider_refund"):
-        return _PROVIDER_REFUNDS.get((table, column), usual)
+    for flag, sentences_of_flag in _BY_FLAG.items():
+        if row.get(flag):
+            return sentences_of_flag.get((table, column), usual)
     if row.get("is_sent_by_file"):
         usual = _BY_FILE.get(column, usual)
     is_repeated = (table, column) == ("transfers", "ended_at") and row["ended_at"] == row["settled_at"]
@@ -466,6 +468,11 @@ _PROVIDER_REFUNDS: Final = {
     ("claims", "made_at"): "refund deducted from {seller_id}",
     ("claims", "returned_at"): "deduction for a refund reversed for {seller_id}",
 }
+_CANCELLED_REFUNDS: Final = {
+    ("taken_parts", "taken_at"): "",
+    ("taken_parts", "returned_at"): "refund returned to {seller_id}'s share",
+}
+_BY_FLAG: Final = {"is_provider_refund": _PROVIDER_REFUNDS, "is_cancelled_refund": _CANCELLED_REFUNDS}
 # The ISO 20022 connector accepts a transfer before any file has it.
 _BY_FILE: Final = {
     "sent_at": "transfer submitted to the bank connector",

@@ -39,6 +39,11 @@ class Place(StrEnum):
     CANCELLING = "cancelling"  # unsent, for good
 
 
+_NOT_PAST_RETURN: Final = frozenset(
+    {Place.MAYBE_AT_BANK, Place.FAILING, Place.QUEUED, Place.AWAITS_TAKE, Place.STOPPED, Place.CANCELLING}
+)
+
+
 @dataclass(frozen=True, slots=True)
 class Whereabouts:
     """One transfer's place; minor units."""
@@ -52,6 +57,11 @@ class Whereabouts:
     taken_by: str | None
     # The code with which it is held at the bank, or has failed.
     code: str | None
+
+    @property
+    def can_be_stopped(self) -> bool:
+        """Whether it may not have passed its point of no return."""
+        return self.place in _NOT_PAST_RETURN
 
 
 # The subqueries hide the arrays' length, so that PostgreSQL keeps the plans.

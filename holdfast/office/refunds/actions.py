@@ -7,6 +7,7 @@ from accounting.actions.kinds import ActionKind, Details, SubjectKind
 from accounting.amounts import money
 from holdfast.office.payouts.actions import VERDICTS
 from workers.escrow.disputes.operator_decisions import ACTIONS
+from workers.ordering.lost_decision_store import CORRECTED
 
 
 def _describe_decision(_subject: str, details: Details) -> Details:
@@ -35,6 +36,17 @@ def _describe_decision(_subject: str, details: Details) -> Details:
     if "provider_total" in details:
         described["paid_by"] = "the shop, at the card provider"
     return {name: text for name, text in described.items() if text}
+
+
+def _describe_correction(_subject: str, details: Details) -> Details:
+    """Say who gets what by a correction. The attempt and the stage are only for recovery and the audit."""
+    currency = details["currency"]
+    origin = "dispute" if "dispute" in details else "refund"
+    kept_minor = sum(details["parts"].values())
+    outcome = [f"The buyer gets {money(kept_minor, currency) if kept_minor else 'nothing'}"]
+    for seller_id, returned_minor in details["returned"].items():
+        outcome.append(f"{money(returned_minor, currency)} returns to {seller_id}")
+    return {"outcome": "; ".join(outcome), "order": details["order"], origin: details[origin]}
 
 
 REFUND_REQUESTED: Final = ActionKind(
@@ -70,6 +82,9 @@ REFUND_CANCELLED: Final = ActionKind(
     "refund cancelled",
     amounts=("amount", "parts"),
     internal_ids=("refund_key",),
+)
+REFUND_CORRECTED: Final = ActionKind(
+    CORRECTED, SubjectKind.ORDER, "refund corrected", describe=_describe_correction
 )
 REFUND_DISMISSED: Final = ActionKind(
     "refund_dismissed", SubjectKind.ORDER, "refund dismissed", internal_ids=("refund_key",)

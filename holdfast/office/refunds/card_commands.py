@@ -14,25 +14,14 @@ from accounting.journal.unit_of_work import UnitOfWork
 from holdfast.office.refunds import decision_store as operator_store
 from holdfast.office.refunds.actions import REFUND_CANCELLED, REFUND_DISMISSED
 from holdfast.office.refunds.commands import RefundCommand
-from ledger.commission import fee_of_portion
-from ledger.ids import refund_clawback_id
 from ledger.postings import PostingKind
 from ledger.states import RefundState
 from workers.escrow.card_orders.locking import lock_losses
 from workers.escrow.card_orders.losses import Losses
 from workers.escrow.card_orders.rebooking import rebook_orders, request_case_update
-from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
-from workers.escrow.clawbacks.part_store import AdjustableHold
-from workers.escrow.clawbacks.sharing import return_to_hold
-from workers.escrow.clawbacks.store import (
-    ActiveClawback,
-    BookedClawback,
-    Clawback,
-    find_clawback,
-)
+from workers.escrow.clawbacks.cancelled_refunds import CancelledPart, return_part
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.escrow.disputes.store import lock_orders
-from workers.escrow.holds.commission_store import add_named_refund
 from workers.escrow.holds.resume import resume_orders
 from workers.payment.settlements.order_booking import OrderBooking, emit_refund_failed
 from workers.payment.settlements.store import has_open_refund_line
@@ -68,7 +57,7 @@ class CancelRefund(RefundCommand):
         booking = OrderBooking(work)
         cause_id = refund.refund_key
         for part in (part for part in parts if part.open_minor):
-            cause_id = _return_part(work, losses, booking, order, part)
+            cause_id = _return_part(losses, booking, order, part)
             part.cancelled_minor += part.open_minor
             part.open_minor = 0
         card_store.write_ended(work.connection, parts)
@@ -98,7 +87,10 @@ class CancelRefund(RefundCommand):
         if refund is None:
             raise CommandFailed(f"shop {self.shop} has no refund of {self.origin} {self.refund_id}")
         if not refund.is_card:
-            raise CommandFailed("only a card refund can be cancelled; Holdfast sends this one to the bank")
+            raise CommandFailed(
+                "only a card refund can be cancelled; Holdfast sends this one to the bank. To reduce or end"
+                " it, use `holdfast refund correct`"
+            )
         if refund.state not in {RefundState.WAITING, RefundState.READY}:
             raise CommandFailed(f"the refund is already {refund.state}")
         order = find_orders(work.connection, [refund.payment_id])[refund.payment_id]
@@ -115,64 +107,21 @@ class CancelRefund(RefundCommand):
         return refund, order
 
 
-def _return_part(
-    work: UnitOfWork, losses: Losses, booking: OrderBooking, order: CardOrder, part: CardPart
-) -> UUID:
+def _return_part(losses: Losses, booking: OrderBooking, order: CardOrder, part: CardPart) -> UUID:
     """Return a part's open amount to where it came from; return the cause of that posting."""
-    claim_id = refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor)
-    clawback = find_clawback(work.connection, claim_id)
-    hold = losses.allocation.holds[part.hold_id]
-    standing_minor = part.amount_minor - part.cancelled_minor
-    _count_named(work, hold, part, standing_minor, sign=-1)
-    if clawback is None:
-        _count_named(work, hold, part, standing_minor - part.open_minor, sign=1)
-        return return_to_hold(losses.allocation, hold, part.open_minor)
-    _reduce_clawback(work, hold, clawback, part)
-    return booking.adjust(order, PostingKind.CARD_REFUND_CANCELLED, claim_id, part.open_minor, part)
-
-
-def _count_named(
-    work: UnitOfWork, hold: AdjustableHold, part: CardPart, portion_minor: int, *, sign: int
-) -> None:
-    """Add a portion of a part that names a fee to its hold's commission, or with `sign` -1 remove it."""
-    fee = fee_of_portion(portion_minor, amount_minor=part.amount_minor, named_fee_minor=part.named_fee_minor)
-    if fee is not None:
-        hold.share = hold.share.with_refund(sign * portion_minor, sign * fee)
-        add_named_refund(work.connection, hold.hold_id, sign * portion_minor, sign * fee)
-
-
-def _reduce_clawback(
-    work: UnitOfWork, hold: AdjustableHold, clawback: BookedClawback, part: CardPart
-) -> None:
-    """Reverse the clawback of a refund after the release, and book another for what is not cancelled."""
-    whole = ActiveClawback(
-        claim_id=clawback.claim_id,
-        hold_id=clawback.hold_id,
-        key=clawback.key,
-        amount_minor=clawback.amount_minor,
-        fee_minor=clawback.fee_minor,
-        order_id=clawback.order_id,
-    ).divided_for(hold.share)
-    return_clawbacks(work, [whole])
-    work.book_postings()
-    stays_minor = whole.total_minor - part.open_minor
-    if not stays_minor:
-        return
-    _count_named(work, hold, part, stays_minor, sign=1)
-    fee = hold.share.plus(whole.total_minor, whole.fee_minor).fee_in(stays_minor)
-    rest = Clawback(
-        claim_id=refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor + part.open_minor),
-        shop_id=clawback.shop_id,
-        seller_id=clawback.seller_id,
-        currency=clawback.currency,
-        amount_minor=stays_minor - fee,
-        cause="refund",
-        reason=f"the paid part of refund {part.refund_id} after the release",
-        hold_id=clawback.hold_id,
-        order_id=clawback.order_id,
-        fee_minor=fee,
+    cancelled = CancelledPart(
+        refund_key=part.refund_key,
+        refund_id=part.refund_id,
+        hold_id=part.hold_id,
+        amount_minor=part.amount_minor,
+        named_fee_minor=part.named_fee_minor,
+        cancelled_before_minor=part.cancelled_minor,
+        cancelled_minor=part.open_minor,
     )
-    make_clawbacks(work, [rest])
+    returned = return_part(losses.allocation, cancelled)
+    if not returned.was_clawed_back:
+        return returned.cause_id
+    return booking.adjust(order, PostingKind.CARD_REFUND_CANCELLED, returned.cause_id, part.open_minor, part)
 
 
 class DismissCardRefund(RefundCommand):

@@ -20,7 +20,7 @@ from ledger.states import RefundState
 from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS, Refund
 
-REFUND_GROUP = Group("refund", "List and request refunds, and resolve failed ones.")
+REFUND_GROUP = Group("refund", "List, request and correct refunds, and resolve failed ones.")
 
 
 @subcommand("refund list")
@@ -62,7 +62,7 @@ def list_refunds(
                 row.order_id,
                 row.stored_state,
                 row.reason or "",
-                "" if row.currency is None else money(row.amount_minor, row.currency),
+                "" if row.currency is None else money(row.standing_minor, row.currency),
                 "" if row.currency is None else money(row.outstanding_minor, row.currency),
                 row.attempt + 1,
                 row.requested_at,
@@ -82,6 +82,7 @@ def _describe(refund: Refund) -> dict[str, object]:
         "state": refund.stored_state,
         "reason": refund.reason,
         "amount_minor": refund.amount_minor,
+        "corrected_minor": refund.corrected_minor,
         "currency": refund.currency,
         "open_minor": refund.outstanding_minor,
         "end_to_end_id": refund.end_to_end_id,

@@ -79,6 +79,11 @@ class RefundCommand(Command):
         if (self.refund is None) == (self.dispute is None):
             raise BadUsage("give either --refund or --dispute")
 
+    def _find_fitting_debits(self, connection: Connection) -> list[str]:
+        own = (self.shop, self.origin, self.refund_id)
+        fits = find_refund_fits(connection)
+        return [fit.statement_line for fit in fits if (fit.shop_id, fit.origin, fit.refund_id) == own]
+
 
 class _FailedRefundCommand(RefundCommand):
     """Starts the next attempt of a failed refund; above the approval limit it needs a second operator."""
@@ -135,11 +140,6 @@ class RetryRefund(_FailedRefundCommand):
             " match it to the refund instead."
         )
         return [(WARNING, warning.format(line)) for line in self._find_fitting_debits(connection)]
-
-    def _find_fitting_debits(self, connection: Connection) -> list[str]:
-        own = (self.shop, self.origin, self.refund_id)
-        fits = find_refund_fits(connection)
-        return [fit.statement_line for fit in fits if (fit.shop_id, fit.origin, fit.refund_id) == own]
 
     def required_approval(self, context: Context) -> str | None:
         context.require_shop(self.shop)
@@ -374,6 +374,8 @@ def _require_failed(refund: store.LockedRefund) -> None:
         raise CommandFailed(
             f"the refund is {refund.state}; only a failed refund can be retried or settled manually"
         )
+    if refund.is_being_corrected:
+        raise CommandFailed("operators have corrected the refund: Holdfast sends what the buyer still gets")
 
 
 def _reallocate_chargeback(work: UnitOfWork, refund: store.LockedRefund) -> None:

@@ -28,7 +28,7 @@ def find_order_refunds(connection: Connection, shop_id: ShopId, order_id: OrderI
         text(f"""
             SELECT p.currency, p.provider, {provider_refunds_sql("p")} AS provider_minor,
                    r.origin, r.refund_id,
-                   (SELECT json_object_agg(seller_id, amount_minor) FROM refund_parts
+                   (SELECT json_object_agg(seller_id, amount_minor - cancelled_minor) FROM refund_parts
                     WHERE refund_key = r.refund_key) AS parts_minor
             FROM payments AS p LEFT JOIN LATERAL (
                 SELECT * FROM refunds

@@ -9,6 +9,8 @@ from holdfast.console.formats import money, url
 from holdfast.office.refunds import form_store
 from holdfast.office.refunds.decision_store import find_order_refunds
 from ledger.ids import OrderId, ShopId
+from workers.escrow.disputes.refunds import refund_key_of
+from workers.payout.refunds import correction_store
 
 
 def read_dispute(connection: Connection, values: Values) -> Figures:
@@ -47,6 +49,19 @@ def read_refundable_order(connection: Connection, values: Values) -> Figures:
         currency=shares[0].currency if shares else "",
         choices={"parts": sellers},
     )
+
+
+def read_correctable_refund(connection: Connection, values: Values) -> Figures:
+    origin = "dispute" if values.get("dispute") else "refund"
+    key = refund_key_of(ShopId(values.get("shop", "")), origin, values.get(origin, ""))
+    if correction_store.find_payment_id(connection, key) is None:
+        return Figures()
+    refund = correction_store.read_refund(connection, key)
+    sellers = [
+        (part.seller_id, f"{part.seller_id}, instead of {money(part.standing_minor, refund.currency)}")
+        for part in refund.parts
+    ]
+    return Figures(currency=refund.currency, choices={"parts": sellers})
 
 
 def _earlier_refunds(connection: Connection, shop: ShopId, order_id: OrderId) -> Iterator[tuple[str, str]]:

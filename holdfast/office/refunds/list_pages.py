@@ -24,7 +24,7 @@ REFUND_LIST: Final[RecordList[Refund]] = RecordList(
         "reason": lambda refund: refund.reason,
         "end_to_end_id": lambda refund: refund.end_to_end_id,
         "ended_at": lambda refund: refund.ended_at,
-        "amount": lambda refund: refund.amount_minor,
+        "amount": lambda refund: refund.standing_minor,
         "outstanding": lambda refund: refund.outstanding_minor,
         "currency": lambda refund: refund.currency,
     },

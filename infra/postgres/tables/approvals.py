@@ -154,6 +154,12 @@ proposals = Table(
         text("(effect #>> '{0,details,order}')"),
         postgresql_where=text("command IN ('refund request', 'dispute resolve', 'recover adopt refund')"),
     ),
+    # The gate looks up the proposals to correct a refund.
+    Index(
+        "proposals_corrections_idx",
+        text("(effect #>> '{0,details,refund_key}')"),
+        postgresql_where=text("command = 'refund correct'"),
+    ),
 )
 
 # Who paused payouts or releases and why, also while they were already paused.

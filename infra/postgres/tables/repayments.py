@@ -55,6 +55,8 @@ refunds = Table(
     # Refunded with one instruction per credit, see `credit_returns`; any part never credited is the shop's.
     Column("by_credits", Boolean, nullable=False, server_default=text("false")),
     minor_units("borne_minor"),
+    # While operators' correction waits for the transfer to fail: the gate's stage of it at their approval.
+    Column("correction_stage", Text, nullable=True),
     CheckConstraint("origin IN ('refund', 'dispute')", name="origin"),
     CheckConstraint(is_one_of("state", RefundState), name="state"),
     CheckConstraint("state <> 'rejected' OR reason IS NOT NULL", name="reason"),
@@ -97,9 +99,11 @@ refund_parts = Table(
     Column("amount_minor", BigInteger, nullable=False),
     Column("open_minor", BigInteger, nullable=True),
     # For a card refund: what the shop paid another way (null in rows of older releases, where it is the open
-    # amount of a later attempt), and what operators returned to the seller.
+    # amount of a later attempt).
     Column("reimbursed_minor", BigInteger, nullable=True),
+    # What operators have returned to the seller, and what their correction leaves for the buyer.
     minor_units("cancelled_minor"),
+    Column("corrected_minor", BigInteger, nullable=True),
     # The commission that the shop returns with `amount_minor`; null if it falls in proportion.
     Column("named_fee_minor", BigInteger, nullable=True),
     # Its index in the request, if any part of that names a fee. The audit hashes the parts in this order.

@@ -223,6 +223,11 @@ def refunds(market):
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "d-1", {"bert": 1_250}))
     shop.harness.send_buyer_requests(order_cancelled(shop.id, never))
     shop.pay(early)
+    slip = shop.paid(cleo=6_000)
+    shop.release(slip)
+    too_much = shop.refund(slip, cleo=5_000)
+    market.send_back()
+    shop.run("refund correct", refund=too_much, parts=["cleo=5.00 EUR"])
     shop.run("suspense match-refund", bank="sim", line=debit, refund=by_hand)
     yield FEBRUARY
     shop.refund(partly, bert=500)

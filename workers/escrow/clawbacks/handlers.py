@@ -15,6 +15,7 @@ from workers.escrow.card_orders.losses import Losses
 from workers.escrow.card_orders.rebooking import rebook_orders
 from workers.escrow.card_orders.store import find_orders_to_rebook
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
+from workers.escrow.clawbacks.corrections import book_if_due
 from workers.escrow.clawbacks.part_store import lock_partial_chargebacks, lock_refund_parts
 from workers.escrow.clawbacks.sharing import Allocation
 from workers.escrow.clawbacks.store import find_clawbacks_to_book, find_obsolete
@@ -23,6 +24,7 @@ from workers.escrow.holds.resume import resume_orders
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClawbacks
 from workers.payment.settlements.store import find_reversed_orders
+from workers.payout.refunds.correction_store import find_due_of_payments
 from workers.payout.refunds.netting import reverse_netting
 from workers.payout.refunds.store import find_over_netted
 from workers.runtime.actors import batch_actor
@@ -40,8 +42,11 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
     deducted from holds and refunds, and the rest is clawed back. If the money is credited again, the
     clawbacks are reversed, and so is the netting of a refund against a shortage that is now paid. Decisions
     use the current rows, so late and duplicate commands are safe.
+
+    Corrected refunds whose transfers have failed come first, since their money may have to bear a chargeback.
     """
     payment_ids = sorted({payment_id for command in commands for payment_id in command.payment_ids})
+    _book_corrections(transactions, payment_ids)
     with transactions.begin("settle_claims") as work:
         to_rebook = find_orders_to_rebook(work.connection, payment_ids)
         # Orders before holds, as refunds lock them.
@@ -82,6 +87,15 @@ def settle_clawbacks(transactions: Transactions, commands: Sequence[SettleClawba
     if reopened:
         REFUNDS.labels(result="failed").inc(reopened)
         log.error("netted_refunds_reopened", refunds=reopened, do="see `holdfast refund list --state failed`")
+
+
+def _book_corrections(transactions: Transactions, payment_ids: Sequence[UUID]) -> None:
+    with transactions.read() as connection:
+        due = find_due_of_payments(connection, payment_ids)
+    for refund_key, payment_id in due.items():
+        with transactions.begin("correct_refund") as work:
+            book_if_due(work, payment_id, refund_key)
+        log.info("refund_corrected", refund_key=str(refund_key))
 
 
 def _find_paid_cards(work: UnitOfWork, payment_ids: Sequence[UUID]) -> dict[UUID, CardOrder]:

@@ -93,6 +93,12 @@ class Allocation:
             if order.payment_id in held and not (order.needs_reallocation and order.payment_id in waiting)
         ]
 
+    def has_not_left(self, part: TakenPart) -> bool:
+        """Whether the hold or refund that bears a deduction is neither released nor with the bank."""
+        if part.refund_key is None:
+            return self.holds[part.hold_id].state != "released"
+        return self.refunds[part.refund_key, part.hold_id].state in _NOT_LEFT
+
     def free(self, clawbacks: Sequence[ActiveClawback]) -> None:
         """Add the clawbacks that this transaction reverses to what their holds have left to claw back."""
         for clawback in clawbacks:

@@ -180,6 +180,24 @@ def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID
     return _to_reverse(connection, rows.all())
 
 
+def sum_clawbacks_before(connection: Connection, refund_key: UUID) -> int:
+    """
+    Return what a chargeback has clawed back for a refund's order; 0 if any of that came after the refund.
+
+    A refund that was accepted in spite of the clawbacks has had no part in them.
+    """
+    clawed_back_minor = connection.scalar(
+        text("""
+            SELECT sum(c.amount_minor + c.fee_minor) FROM refunds AS r
+            JOIN holds AS h ON h.payment_id = r.payment_id JOIN claims AS c ON c.hold_id = h.hold_id
+            WHERE r.refund_key = :key AND c.cause = 'chargeback' AND c.returned_at IS NULL
+            HAVING bool_and(c.made_at < r.requested_at)
+        """),
+        {"key": refund_key},
+    )
+    return int(clawed_back_minor or 0)
+
+
 def _to_reverse(connection: Connection, rows: Sequence[Row[Any]]) -> list[ActiveClawback]:
     """Return clawbacks as they are reversed, in this order. A hold's must all be reversed together."""
     holds_with_named_fee = {row.hold_id for row in rows if row.named_minor is not None}

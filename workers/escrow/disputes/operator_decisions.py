@@ -11,7 +11,7 @@ from accounting.actions.result import command_line
 from accounting.amounts import money
 from ledger.cards.cases import Case, CaseKind, CaseOutcome
 from ledger.ids import SellerId, ShopId
-from workers.ordering.lost_decision_store import OperatorDecision, Origin
+from workers.ordering.lost_decision_store import OperatorDecision, Origin, RefundCorrection
 
 # The action log's name for each kind of decision.
 ACTIONS: Final[Mapping[Origin, str]] = {"refund": "refund_requested", "dispute": "dispute_resolved"}
@@ -103,6 +103,16 @@ def repeat_command(decision: OperatorDecision) -> str:
             words += [option, f"{seller_id}={money(amount_minor, decision.currency)}"]
     if decision.new_period:
         words.append("--new-period")
+    return shlex.join([*words, "--why", "lost in the restore"])
+
+
+def repeat_correction_command(correction: RefundCorrection) -> str:
+    """Return the command line that repeats a lost correction of a refund."""
+    words = ["holdfast", "refund", "correct", "--shop", correction.shop_id]
+    words += [f"--{correction.origin}", correction.refund_id]
+    for seller_id, amount_minor in correction.amounts_minor.items():
+        if amount_minor:
+            words += ["--part", f"{seller_id}={money(amount_minor, correction.currency)}"]
     return shlex.join([*words, "--why", "lost in the restore"])
 
 

@@ -24,10 +24,12 @@ class GateReason(StrEnum):
     CHARGEBACK_CHECK = "chargeback_check"  # a partial chargeback of a refund's order is not allocated yet
     BALANCE_CHECK = "balance_check"  # the platform balance is not checked since the shop's last loss
     UNDER_REVIEW = "under_review"
+    CORRECTION_PROPOSED = "correction_proposed"  # of a refund
     FROZEN = "frozen"
     PAUSED = "paused"
 
     CANCELLED = "cancelled"  # by operators
+    CORRECTED = "corrected"  # a refund, by operators
     NAME_MISMATCH = "name_mismatch"
     DESTINATION_REMOVED = "destination_removed"
     DEBT = "insufficient_funds"

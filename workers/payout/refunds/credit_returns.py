@@ -35,6 +35,7 @@ from workers.payout.refunds import credit_return_store as store
 from workers.payout.refunds import store as refund_store
 from workers.payout.refunds.credit_return_store import CreditReturn
 from workers.payout.refunds.decisions import plan_returns, take_in_order
+from workers.payout.refunds.failures import report_failure
 from workers.payout.refunds.store import OpenPart, OrderCredits, Refund, lock_refunds
 from workers.payout.transfers import life_cycle
 from workers.payout.transfers.life_cycle import Booked, LifeCycle, TransferTools, book_answers
@@ -270,14 +271,17 @@ def _end(work: UnitOfWork, refund_keys: Collection[UUID]) -> None:
             continue
         reason = (refund.reason or "not_credited") if state is RefundState.FAILED else None
         refund_store.mark_ended(work.connection, refund.refund_key, state, reason=reason, now=work.now)
-        event_type: type[RefundSettled | RefundFailed] = RefundFailed if refund.open_minor else RefundSettled
         outcome = (
             RefundOutcome.RETURNED if refund.open_minor and refund.came_back else RefundOutcome[state.name]
         )
-        work.emit(
-            refund_outcome_id(outcome, refund.refund_key, refund.attempt),
-            refund.shop_id,
-            event_type(
-                refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id, reason=reason
-            ),
+        event_id = refund_outcome_id(outcome, refund.refund_key, refund.attempt)
+        if state is RefundState.SETTLED:
+            settled = RefundSettled(
+                refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id
+            )
+            work.emit(event_id, refund.shop_id, settled)
+            continue
+        failed = RefundFailed(
+            refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id, reason=reason
         )
+        report_failure(work, refund.refund_key, event_id, refund.shop_id, failed)

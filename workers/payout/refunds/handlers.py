@@ -22,6 +22,7 @@ from workers.messages import CheckRefund, SubmitRefund
 from workers.payout.earlier_events import defer_refunds
 from workers.payout.instructions import TransferAnswer
 from workers.payout.refunds import credit_returns, store
+from workers.payout.refunds.failures import report_failure
 from workers.payout.transfers import life_cycle
 from workers.payout.transfers.life_cycle import (
     RESULTS,
@@ -131,22 +132,19 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Refund]]) -> None:
 
 
 def _emit(work: UnitOfWork, refund: store.Refund, state: TransferState, answer: TransferAnswer) -> None:
-    if state is TransferState.SETTLED:
-        event_type: type[RefundSettled | RefundFailed] = RefundSettled
-    elif state in {TransferState.FAILED, TransferState.RETURNED}:
-        event_type = RefundFailed
-    else:
+    if state not in {TransferState.SETTLED, TransferState.FAILED, TransferState.RETURNED}:
         return
-    work.emit(
-        refund_outcome_id(RefundOutcome[state.name], refund.refund_key, refund.attempt),
-        refund.shop_id,
-        event_type(
-            refund_id=refund.refund_id,
-            order_id=refund.order_id,
-            event_id=refund.event_id,
-            reason=answer.reason if event_type is RefundFailed else None,
-        ),
+    event_id = refund_outcome_id(RefundOutcome[state.name], refund.refund_key, refund.attempt)
+    if state is TransferState.SETTLED:
+        settled = RefundSettled(
+            refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id
+        )
+        work.emit(event_id, refund.shop_id, settled)
+        return
+    failed = RefundFailed(
+        refund_id=refund.refund_id, order_id=refund.order_id, event_id=refund.event_id, reason=answer.reason
     )
+    report_failure(work, refund.refund_key, event_id, refund.shop_id, failed)
 
 
 REFUND = LifeCycle(

@@ -338,14 +338,14 @@ class Ending:
     reason: str | None
 
 
-def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUID, UUID]:
+def find_orders_to_split(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUID, UUID]:
     """
-    Lock the credits of orders paid by several credits or by a short one; return payment ids by refund key.
+    Return payment ids by refund key, for the orders that were paid by several credits or by a short one.
 
     Only refunds that have not been submitted are considered. A refund that was split once is split again,
     because an earlier attempt's credit return may still bounce.
     """
-    found = {
+    return {
         row.refund_key: row.payment_id
         for row in connection.execute(
             text(f"""
@@ -362,6 +362,11 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
             {"keys": list(refund_keys)},
         )
     }
+
+
+def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUID, UUID]:
+    """Return the result of `find_orders_to_split`, and lock those orders' credits."""
+    found = find_orders_to_split(connection, refund_keys)
     if found:
         connection.execute(
             text("""
@@ -387,6 +392,8 @@ def read_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[U
                        WHERE b.credit_id = c.credit_id AND b.refund_key IS NOT NULL
                    ), 0) - coalesce((
                        SELECT sum(r.amount_minor - coalesce(taken.minor, 0)
+                                  - (SELECT sum(cancelled_minor) FROM refund_parts
+                                     WHERE refund_key = r.refund_key)
                                   - CASE r.state WHEN 'failed' THEN {left_of_refund_sql("r")}
                                                  ELSE 0 END)
                        FROM refunds AS r
@@ -701,6 +708,7 @@ class LockedRefund:
     funded_at: datetime | None
     awaits_debit: bool
     is_card: bool
+    is_being_corrected: bool
     # The amount charged back while the refund was at the bank, and not deducted from any refund.
     lost_minor: int
 
@@ -724,6 +732,7 @@ def lock_with_payment(
             SELECT r.refund_key, r.order_id, r.event_id, r.state, r.currency, r.attempt,
                    {left_of_refund_sql("r")} AS amount_minor, p.funded_at,
                    {awaits_debit_sql("p")} AS awaits_debit, r.payment_id, p.provider IS NOT NULL AS is_card,
+                   r.correction_stage IS NOT NULL AS is_being_corrected,
                    CASE WHEN p.missing_minor > 0 AND p.missing_minor = p.shared_minor
                              AND {owes_money_sql("r")}
                         THEN CAST(p.missing_minor - {taken_off_sql("p")} AS bigint) ELSE 0 END AS lost_minor
@@ -751,8 +760,8 @@ def begin_attempt(
             UPDATE refunds
             SET state = :state, attempt = :attempt, end_to_end_id = :end_to_end_id, reason = NULL,
                 destination = NULL, cash_account = NULL,
-                -- If it was paid another way, a credit return already sent may still bounce.
-                by_credits = by_credits AND :state = 'settled',
+                -- If no transfer follows, a credit return already sent may still bounce.
+                by_credits = by_credits AND :state IN ('settled', 'cancelled'),
                 touched_at = :now, sent_at = NULL, refused_at = NULL, never_seen_at = NULL, doubted_at = NULL,
                 bank_said = NULL, ended_at = CASE WHEN :state = 'settled' THEN :now END
             WHERE refund_key = :key
@@ -777,9 +786,10 @@ def find_refund(
 
 
 def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[SellerId, int]:
-    """Return a refund's amount per seller, in minor units."""
+    """Return a refund's amount per seller, less what operators have returned; minor units."""
     part = refund_parts.c
-    query = select(part.seller_id, func.sum(part.amount_minor)).where(part.refund_key == refund_key)
+    standing = func.sum(part.amount_minor - part.cancelled_minor)
+    query = select(part.seller_id, standing).where(part.refund_key == refund_key)
     return {
         seller_id: int(amount_minor)
         for seller_id, amount_minor in connection.execute(query.group_by(part.seller_id))

@@ -47,6 +47,9 @@ _RECORDS: Final = text(f"""
            r.end_to_end_id, r.ended_at,
            CASE WHEN r.state IN ('settled', 'rejected', 'cancelled') THEN 0
                 ELSE {left_of_refund_sql("r")} END AS outstanding_minor,
+           (SELECT CAST(sum(amount_minor - cancelled_minor) AS bigint) FROM refund_parts
+            WHERE refund_key = r.refund_key AND corrected_minor IS NOT NULL
+            HAVING sum(cancelled_minor) > 0) AS corrected_minor,
            ARRAY(SELECT seller_id FROM refund_parts WHERE refund_key = r.refund_key ORDER BY 1) AS seller_ids
     FROM {by_ids_sql("refunds", "r", "refund_key")}
 """)
@@ -73,7 +76,14 @@ class Refund:
     ended_at: datetime | None
     # What has not reached the buyer yet.
     outstanding_minor: int
+    # What has replaced `amount_minor`, if operators have corrected the refund.
+    corrected_minor: int | None
     seller_ids: Sequence[SellerId]
+
+    @property
+    def standing_minor(self) -> int:
+        """The amount that counts: as corrected, or else as requested."""
+        return self.amount_minor if self.corrected_minor is None else self.corrected_minor
 
 
 def _load(connection: Connection, ids: Sequence[UUID], _only: ListFilter) -> list[Refund]:

@@ -451,6 +451,7 @@ class RefundFailed(TypedDict):
     sequence: NotRequired[int]
     refund_id: str
     order_id: NotRequired[str]
+    corrected_amount: NotRequired[int]
 
 
 class RefundRejected(TypedDict):

@@ -110,6 +110,44 @@ CASE WHEN {{ is_unfunded_sql("p") }} THEN 'charged_back'
      ) THEN 'charged_back' END
 {%- endmacro %}
 
+-- Operators have proposed or made a correction of the refund `r` after a time.
+{% macro is_reconsidered_since(time) -%}
+(EXISTS (SELECT FROM proposals AS later
+         WHERE later.command = 'refund correct' AND later.proposed_at > {{ time }}
+           AND later.effect #>> '{0,details,refund_key}' = CAST(r.refund_key AS text) OFFSET 0)
+ OR EXISTS (SELECT FROM operator_actions
+            WHERE details ->> 'refund_key' = CAST(r.refund_key AS text) AND action = 'refund_corrected'
+              AND acted_at > {{ time }} OFFSET 0))
+{%- endmacro %}
+
+-- The reason that operators' correction gives the refund `r`, if any. A proposal holds it until it is decided. One that
+-- fails or expires, or that a restore has lost, holds it for one more day, in which it can be proposed again.
+{% macro correction_reason() -%}
+CASE WHEN r.correction_stage IS NOT NULL THEN 'corrected'
+     WHEN EXISTS (
+         SELECT FROM proposals AS proposal
+         WHERE command = 'refund correct' AND effect #>> '{0,details,refund_key}' = CAST(r.refund_key AS text)
+           AND (state IN ('proposed', 'approved') AND expires_at > statement_timestamp()
+                OR state IN ('proposed', 'approved', 'refused')
+                   AND least(expires_at, carried_out_at) > statement_timestamp() - interval '1 day'
+                   AND NOT {{ is_reconsidered_since("proposal.proposed_at") }})
+         OFFSET 0
+     ) OR EXISTS (
+         SELECT FROM forgotten AS loss
+         WHERE ended_at > statement_timestamp() - interval '1 day'
+           AND actions @> jsonb_build_array(
+               jsonb_build_object('correction', jsonb_build_object('refund_key', r.refund_key)))
+           AND NOT {{ is_reconsidered_since("loss.found_at") }}
+         OFFSET 0
+     ) THEN 'correction_proposed' END
+{%- endmacro %}
+
+-- A correction that was approved while a stop was certain to win proves that the bank has not paid the refund `r`.
+-- So it goes on after a data loss, whose end needs the attempt that followed it.
+{% macro is_certainly_corrected() -%}
+r.correction_stage <> 'unknown'
+{%- endmacro %}
+
 -- An unmatched reversal could apply to the credit of the return `b`. It is matched once the return fails.
 {% macro may_be_reversed() -%}
 EXISTS (
@@ -126,7 +164,7 @@ CREATE OR REPLACE VIEW transfer_gate AS
 SELECT evaluated.*,
        CASE WHEN reason IS NULL THEN 'send'
             WHEN reason IN ('data_loss', 'not_verified', 'name_check', 'under_review', 'frozen', 'paused',
-                            'chargeback_check', 'balance_check') THEN 'wait'
+                            'chargeback_check', 'balance_check', 'correction_proposed') THEN 'wait'
             ELSE 'cancel' END AS verdict
 FROM (
     -- Withdrawals of sellers.
@@ -182,8 +220,9 @@ FROM (
     SELECT 'refund', r.refund_key, r.end_to_end_id, r.shop_id, '', r.refund_id, NULL,
            {{ left_of_refund_sql("r") }}, r.currency, r.requested_at,
            r.state IN ('waiting', 'ready', 'sending', 'unknown', 'submitted'), place.stage, false,
-           CASE WHEN place.data_loss THEN 'data_loss'
-                ELSE coalesce({{ chargeback_reason() }},
+           CASE WHEN {{ is_certainly_corrected() }} THEN 'corrected'
+                WHEN place.data_loss THEN 'data_loss'
+                ELSE coalesce({{ correction_reason() }}, {{ chargeback_reason() }},
                               CASE WHEN {{ is_paused("r.shop_id") }} THEN 'paused' END) END
     FROM refunds AS r
     CROSS JOIN LATERAL {{ payment_of_refund() }} AS p
@@ -198,9 +237,11 @@ FROM (
            b.end_to_end_id, coalesce(r.shop_id, b.rule_shop_id, '_house'), '',
            coalesce(r.refund_id, (SELECT statement_line FROM bank_credits WHERE credit_id = b.credit_id)),
            NULL, b.amount_minor, b.currency, b.created_at, {{ is_open("b") }}, place.stage, false,
-           CASE WHEN place.data_loss THEN 'data_loss'
+           CASE WHEN {{ is_certainly_corrected() }} THEN 'corrected'
+                WHEN place.data_loss THEN 'data_loss'
                 WHEN b.refund_key IS NULL AND {{ may_be_reversed() }} THEN 'charged_back'
-                ELSE coalesce((SELECT {{ chargeback_reason() }} FROM {{ payment_of_refund() }} AS p),
+                ELSE coalesce({{ correction_reason() }},
+                              (SELECT {{ chargeback_reason() }} FROM {{ payment_of_refund() }} AS p),
                               CASE WHEN {{ is_paused("r.shop_id, b.rule_shop_id") }} THEN 'paused' END) END
     FROM credit_returns AS b LEFT JOIN refunds AS r ON r.refund_key = b.refund_key
     {{ join_place("b", "b.created_at") }}

@@ -522,7 +522,7 @@ def a_postponed_order(world):
     return world.shop, "--since", "2026-01-01T00:00:00Z"
 
 
-@case("refund retry", "refund settle")
+@case("refund correct", "refund retry", "refund settle")
 def a_failed_refund(world):
     world.refund(REJECTED)
     return "--shop", world.shop, "--refund", "r-1"

@@ -9,6 +9,7 @@ NAME_WHAT_THEY_END = {
     "bank files confirm",
     "dispute resolve",
     "order end-postponement",
+    "refund correct",
     "seller reset-password",
     "withdrawal approve",
     "withdrawal approve-batch",
