@@ -1,5 +1,6 @@
 """Results as text or JSON. Untrusted text is escaped so that it cannot forge a line."""
 
+import re
 from typing import IO
 
 from accounting.actions.result import Result, Table
@@ -20,3 +21,8 @@ def render(result: Result, *, as_json: bool, fit: IO[str] | None = None) -> str:
 def as_table_text(table: Table, *, fit: IO[str] | None = None) -> str:
     """Format a table as text, sized for the stream `fit` if that is a terminal."""
     return draw_table(table, fit=fit)
+
+
+def without_transfer_id(line: str) -> str:
+    """Drop the end-to-end id that ends a line about a transfer, which the line also names by its own id."""
+    return re.sub(r" \([0-9a-f]{32}\)$", "", line)

@@ -14,7 +14,7 @@ from holdfast.command_names import current_name
 from holdfast.index import PATH, Index
 from holdfast.office.todo_list import TodoKind
 
-_PACKAGES: Final = ("holdfast.cli.commands", "holdfast.office")
+_PACKAGES: Final = ("holdfast.approvals", "holdfast.cli.commands", "holdfast.office")
 # The table of contents of `holdfast --help`.
 _SECTIONS: Final = {
     "Try it locally": "demo up down status sandbox",

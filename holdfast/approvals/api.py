@@ -192,13 +192,13 @@ class Operator:
         with suppress(SQLAlchemyError), self._engine.begin() as connection:
             store.notify_on_commit(connection)
 
-    def disclose(self, command: Disclosure) -> dict[str, Any]:
+    def disclose(self, command: Disclosure, *, seconds: float | None = None) -> dict[str, Any]:
         """Run a disclosure and return its answer, which only this call can decrypt."""
         key = ReplyKey()
         outcome = self.submit(command.model_copy(update={"reply_key": key.public}), as_json=True)
         if isinstance(outcome, Result):
             return key.open(as_json_text(outcome.data))
-        found = self.wait(outcome)
+        found = self.wait(outcome, seconds=seconds)
         if found.state != ProposalState.DONE or found.printed is None:
             message = found.complained or f"request {outcome} is {found.state}"
             raise CommandFailed(message, exit_code=found.exit_code or FAILED)

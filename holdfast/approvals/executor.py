@@ -20,13 +20,14 @@ from sqlalchemy.exc import SQLAlchemyError
 from accounting.actions.command import WARNING, BaseCommand, Content, PagedCommand, Rule
 from accounting.actions.context import CommandSession, ExecutedProposal
 from accounting.actions.fields import ValidationContext
-from accounting.actions.policy import Actor, Approval, Policy, SecondCall
+from accounting.actions.policy import Actor, SecondCall
 from accounting.actions.result import Result
 from accounting.actions.store import Action
 from accounting.errors import ApprovalRequired, CommandFailed, Deferred, NotYet, one_line
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.changes import find_changes, find_new_warnings
+from holdfast.approvals.checking import PENDING_APPROVER, choose_rule, lacks_role
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
@@ -40,8 +41,7 @@ from workers.runtime.failures import is_unavailable
 
 log = structlog.get_logger(__name__)
 
-# Placeholders for the approver: during a dry run, and in a team of one.
-_PENDING_APPROVER: Final = "(whoever approves)"
+# The approver in a team of one.
 _SINGLE_OPERATOR: Final = "(nobody else: a team of one)"
 _CHANGES_NAMED: Final = 3
 
@@ -95,15 +95,12 @@ class Executor:
                 roles = store.find_roles(connection, proposal.proposer)
             if not roles:
                 raise CommandFailed(f"{proposal.proposed_by} is no longer an operator")
-            has_role = bool(roles & set(policy.area.value))
-            if not policy.may_request(roles):
-                raise _lacks_role(policy, proposal.proposer)
+            rule = choose_rule(policy, proposal.proposer, roles)
             source = ValidationContext(self._files_of(proposal), is_stored=True)
             command = kind.decode(proposal.content, why=proposal.why, source=source)
             if proposal.approver is None:
-                may_act_alone = has_role or policy.approval is Approval.TWO_CALLS
                 try:
-                    self._execute(proposal, command, rule=Rule.AS_REQUIRED if may_act_alone else Rule.ALWAYS)
+                    self._execute(proposal, command, rule=rule)
                 except ApprovalRequired:
                     self._propose(proposal, command)
             elif call is None or proposal.topic is None:
@@ -152,7 +149,7 @@ class Executor:
         if is_alone:
             self._execute(proposal, command, approver=_SINGLE_OPERATOR)
             return
-        session = self._session(proposal, command, proposal.proposer, _PENDING_APPROVER)
+        session = self._session(proposal, command, proposal.proposer, PENDING_APPROVER)
         with self._locked(proposal) as connection:
             warning = None
             if not isinstance(command, PagedCommand):
@@ -195,7 +192,7 @@ class Executor:
         )
         if first is not None and approves and first.proposal_id != request.proposal_id:
             if not store.find_roles(connection, actor) & set(command.policy.area.value):
-                raise _lacks_role(command.policy, actor)
+                raise lacks_role(command.policy, actor)
             store.write_repeated(connection, request, first.proposal_id)
             store.write_decision(connection, first, ProposalState.APPROVED, by=actor, why=request.why)
             request = replace(first, state=ProposalState.APPROVED, as_json=request.as_json)
@@ -334,13 +331,6 @@ def _require_as_shown(
     raise CommandFailed(
         f"nothing was done, because what proposal {proposal.proposal_id} showed has changed"
         f" ({'; '.join(causes)}). If it is still right, propose it again"
-    )
-
-
-def _lacks_role(policy: Policy, actor: Actor) -> CommandFailed:
-    return CommandFailed(
-        f"`{current_name(policy.name)}` needs the role {' or '.join(policy.area.value)}, which"
-        f" {actor.name} does not have"
     )
 
 

@@ -16,6 +16,8 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.namespace import per_installation, schema_of
 from infra.postgres.states import ProposalState
 
+# The requests that only ask what another would lead to. No list shows them.
+CHECK: Final = "proposal check"
 # Notified when a proposal becomes ready for the `approvals` process.
 _CHANNEL: Final = "holdfast_proposals"
 
@@ -445,7 +447,7 @@ def find_proposals(connection: Connection, *, waiting_only: bool, limit: int) ->
         for row in connection.execute(
             text(f"""
                 SELECT {_SHOWN} FROM proposals
-                WHERE state <> 'repeated'
+                WHERE state <> 'repeated' AND command <> '{CHECK}'
                   AND (NOT :waiting OR state = 'proposed' AND expires_at > clock_timestamp())
                 ORDER BY proposal_id DESC LIMIT :limit
             """),

@@ -17,10 +17,10 @@ TONES: Final[Mapping[str, str]] = {
         " verified",
         "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
         " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked erased"
-        " declined other_account failing maybe_at_bank",
+        " declined other_account failing maybe_at_bank left_out",
         "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
         " seller_frozen in_debt closing with_provider partly_refunded unverified frozen_for_refund"
-        " stopped cancelling held_at_bank",
+        " stopped cancelling held_at_bank not_debited",
     }.items()
     for state in states.split()
 }

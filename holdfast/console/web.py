@@ -31,6 +31,7 @@ from holdfast.console.identities import UnknownIdentity, read_identities
 from holdfast.console.login_store import SessionLogin
 from holdfast.console.multipart import is_multipart, parse_multipart
 from holdfast.console.sessions import Answer, Session, Sessions
+from holdfast.rendering import without_transfer_id
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
 from workers.query.listing.paging import BadCursor, plan_for_pages
@@ -56,6 +57,7 @@ _FILTERS: Final = (
     formats.capitalized,
     formats.masked,
     formats.with_code,
+    without_transfer_id,
     formats.labelled,
     formats.without_accounts,
     formats.label,

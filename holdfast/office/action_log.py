@@ -22,6 +22,7 @@ from sqlalchemy import (
 
 from accounting.actions.kinds import SubjectKind
 from holdfast.approvals.catalogue import all_actions, find_action_names
+from holdfast.approvals.store import CHECK
 from infra.postgres.states import ProposalState, RecordState
 from infra.postgres.tables import operator_actions, proposals, recorded_messages
 from ledger.ids import ShopId
@@ -76,7 +77,8 @@ _MESSAGES: Final = select(
 def find_proposals(connection: Connection, *, waiting: bool, after: str | None) -> Page[RowMapping]:
     """Return the proposals that await approval, the oldest first; or all others, the latest first."""
     waits = and_(_IS_OPEN, _P.state == ProposalState.PROPOSED.value, _IS_LIVE)
-    query = _PROPOSALS.where(waits if waiting else and_(~waits, _P.state != ProposalState.REPEATED.value))
+    others = and_(~waits, _P.state != ProposalState.REPEATED.value, _P.command != CHECK)
+    query = _PROPOSALS.where(waits if waiting else others)
     return read_page(connection, query, ("proposal_id",), after, descending=not waiting)
 
 

@@ -5,6 +5,7 @@ The child reads its job from standard input, and writes the answer to standard o
 """
 
 import gc
+import os
 import pickle
 import resource
 import signal
@@ -28,6 +29,8 @@ log = structlog.get_logger(__name__)
 
 # Address space; half of what the connector's service may use.
 MAX_MEMORY_MIB: Final = 1_024
+# The exit code of a child that has reached that limit.
+_OUT_OF_MEMORY: Final = 3
 
 
 def run_in_child(
@@ -46,9 +49,14 @@ def run_in_child(
     log.warning("dry_run_failed", exit_code=child.returncode)
     if child.returncode == -signal.SIGALRM:
         return Answer(refusal=f"it takes more than {seconds} s to read: {EXPORT_LESS}")
+    if child.returncode == _OUT_OF_MEMORY:
+        return Answer(refusal=f"it cannot be read within {memory_mib} MiB of memory: {EXPORT_LESS}")
     if child.returncode in (-signal.SIGTERM, -signal.SIGINT):
         return Answer(refusal="the bank connector was stopped while it read the file", is_temporary=True)
-    return Answer(refusal=f"it cannot be read within {memory_mib} MiB of memory: {EXPORT_LESS}")
+    if child.returncode == -signal.SIGKILL:
+        cause = "the process that read the file was killed, perhaps because its machine is short of memory"
+        return Answer(refusal=cause, is_temporary=True)
+    return Answer(refusal=f"the process that read the file failed with exit code {child.returncode}")
 
 
 def _drop_event(*_event: object) -> str:
@@ -68,6 +76,9 @@ def main() -> None:
     engine = create_database_engine(settings, application_name="holdfast-bank-dry-run")
     try:
         answer = run_dry(engine, open_vault(settings), job)
+    except MemoryError:
+        # The usual exit needs memory too.
+        os._exit(_OUT_OF_MEMORY)
     except (OSError, SQLAlchemyError) as error:
         answer = Answer(refusal=f"the bank connector has failed ({cause_of(error)})", is_temporary=True)
     finally:

@@ -16,7 +16,9 @@ from accounting.actions.fields import FileLimit
 from accounting.actions.form import Values
 from accounting.actions.policy import Approval
 from accounting.actions.result import Result
-from accounting.errors import BadUsage, CommandFailed
+from accounting.errors import CommandFailed
+from holdfast.approvals.checking import CheckRequest, Outcome, can_check
+from holdfast.approvals.store import find_rules
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
@@ -30,14 +32,14 @@ from holdfast.rendering import render
 from infra.postgres.states import ProposalState
 
 _MAX_UNCONFIRMED: Final = 20
-_ALONE: Final = "It takes effect now, unless it needs an approver."
+# How long a review waits for the `approvals` process.
+CHECK_SECONDS: Final = 5.0
+_NOW: Final = "It takes effect now."
 _PROPOSAL: Final = "It becomes a proposal, which a second operator must approve."
 _EITHER_CALL: Final = "It needs two operators. If another has proposed the same, this approves it."
-_APPROVALS: Final = {
-    Approval.TWO: _PROPOSAL,
-    Approval.TWO_CALLS: _PROPOSAL,
-    Approval.TWO_ABOVE_LIMIT: "It takes effect now, unless the amount or your role needs an approver.",
-}
+_UNCHECKED: Final = (
+    "The approvals process has not checked this, so it may take effect, become a proposal or be refused."
+)
 # The rule under a text table's headings.
 _TABLE_RULE: Final = "──"
 
@@ -73,6 +75,7 @@ class _Unconfirmed:
     command: BaseCommand
     shown: Pairs
     facts: Pairs
+    consequence: str
 
 
 def _read_form(visit: Visit) -> _Filled:
@@ -150,9 +153,31 @@ def review(visit: Visit) -> Response:
         command, shown = build_command(
             filled.form.kind, filled.fields, filled.values, filled.currency, visit.uploads
         )
-    except BadUsage as error:
-        return _show(visit, filled, str(error))
-    return _ask(visit, _Unconfirmed(filled, command, shown, visit.act().facts(command)))
+        consequence = _find_consequence(visit, command)
+    except CommandFailed as refusal:
+        return _show(visit, filled, str(refusal))
+    facts = visit.act().facts(command)
+    return _ask(
+        visit, _Unconfirmed(filled=filled, command=command, shown=shown, facts=facts, consequence=consequence)
+    )
+
+
+def _find_consequence(visit: Visit, command: BaseCommand) -> str:
+    """Say what confirming a command leads to; raise `CommandFailed` if it would be refused."""
+    if _may_approve(command):
+        return _EITHER_CALL
+    if command.files or not can_check(type(command)):
+        approval = command.policy.approval
+        with visit.reading() as connection:
+            takes_two = approval is Approval.TWO and not find_rules(connection).one_operator
+        return _PROPOSAL if takes_two or approval is Approval.TWO_CALLS else _NOW
+    try:
+        checked = visit.act().disclose(CheckRequest.of(command), seconds=CHECK_SECONDS)
+    except CommandFailed:
+        return _UNCHECKED
+    if checked["outcome"] == Outcome.REFUSED:
+        raise CommandFailed(checked["refusal"])
+    return _PROPOSAL if checked["outcome"] == Outcome.PROPOSED else _NOW
 
 
 def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
@@ -176,7 +201,7 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
         about=filled.values,
         facts=[*_implied(filled), *reviewed.shown],
         now=reviewed.facts or filled.facts,
-        approval=_EITHER_CALL if _may_approve(command) else _APPROVALS.get(command.policy.approval, _ALONE),
+        approval=reviewed.consequence,
         needs_password=_may_approve(command),
         change=filled.link(draft=token),
         back=filled.link(),
@@ -237,7 +262,10 @@ def _follow_proposal(visit: Visit, filled: _Filled, proposal_id: int) -> Respons
 def _done(visit: Visit, filled: _Filled, output: str, warning: str, *, is_changed: bool = True) -> Response:
     """Go to the page that shows the effect, with the command's output as its notice unless it is a table."""
     lines = [filled.form.title.lower()] if _TABLE_RULE in output else output.splitlines()
-    text = f"{'Done' if is_changed else 'Nothing was changed'}: {'; '.join([*lines, *warning.splitlines()])}"
+    summary = f"{'Done' if is_changed else 'Nothing was changed'}: {lines[0] if lines else ''}"
+    # A warning may ask for something at once, so it comes first.
+    warnings = [capitalized(line.removeprefix("warning: ")) for line in warning.splitlines()]
+    text = "\n".join([*warnings, summary, *lines[1:]])
     visit.session.notify(text, is_warning=bool(warning) or not is_changed)
     return redirect(filled.back)
 

@@ -1,5 +1,7 @@
 """What waits for operators who bank by hand. Nobody works on a weekend, so waits count business days only."""
 
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 from typing import Final
@@ -14,6 +16,8 @@ from holdfast.office.bank.files.proposed import ADD_BANK_FILES
 from infra.postgres.engine import read_now
 from infra.postgres.references import comparable_sql
 from workers.banking.account_store import QUIET_DAYS_CONFIRMED
+from workers.payout.gate.decisions import UNSENT, GateVerdict, TransferStage
+from workers.payout.gate.store import find_open_transfers
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +42,27 @@ def find_payments_to_take(connection: Connection) -> PaymentsToTake | None:
     if days is None or (waiting := find_waiting_payments(connection)) is None:
         return None
     return PaymentsToTake(waiting, days.next_cut_off(read_now(connection)))
+
+
+@dataclass(frozen=True, slots=True)
+class NotTakeable:
+    """The unsent payments that a take would not get now, as amounts in minor units by currency."""
+
+    stopped: Mapping[str, Sequence[int]]
+    # The connector gets these within seconds.
+    arriving: Mapping[str, Sequence[int]]
+
+
+def find_not_takeable(connection: Connection) -> NotTakeable:
+    """Return the payments that a stop holds, and those that have not reached the connector."""
+    stopped = defaultdict(list)
+    arriving = defaultdict(list)
+    for transfer in find_open_transfers(connection, None):
+        if transfer.stage in UNSENT and transfer.verdict is GateVerdict.WAIT:
+            stopped[transfer.currency].append(transfer.amount)
+        elif transfer.stage is TransferStage.HOLDFAST and transfer.verdict is GateVerdict.SEND:
+            arriving[transfer.currency].append(transfer.amount)
+    return NotTakeable(stopped, arriving)
 
 
 def find_oldest_proposal(connection: Connection, *, adds_statements: bool) -> datetime | None:

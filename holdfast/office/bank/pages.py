@@ -14,9 +14,10 @@ from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from banks.iso20022.payments.take_store import find_stopped_takes
 from holdfast.console.web import PageError, Visit, page
-from holdfast.office.bank.by_hand import find_payments_to_take
+from holdfast.office.bank.by_hand import find_not_takeable, find_payments_to_take
 from holdfast.office.bank.files.signing import find_file_to_sign, find_open_debit
 from holdfast.office.bank.takes import Takes
+from holdfast.office.payouts.whereabouts import Place, find_whereabouts
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.query.listing.paging import Page
 from workers.query.receipts.settlements import find_open_lines, find_settlements
@@ -38,9 +39,11 @@ def show_bank(visit: Visit) -> Response:
         has_earlier = any(find_day_records(connection, DayRecordKind.RECONCILIATION, _start(before), before))
         files = find_bank_files(connection, limit=_FILES_A_PAGE + 1, after=visit.query.get("files"))
         safeguarding = [record for record in newest if record.kind is DayRecordKind.SAFEGUARDING]
+        is_by_hand = find_days_by_hand(connection) is not None
         return visit.render(
             "bank",
-            is_by_hand=find_days_by_hand(connection) is not None,
+            is_by_hand=is_by_hand,
+            not_takeable=find_not_takeable(connection) if is_by_hand else None,
             to_take=find_payments_to_take(connection),
             has_takes=bool(visit.console.state(Takes).of(visit.session.login)),
             pauses=find_pauses(connection),
@@ -94,9 +97,12 @@ def show_file(visit: Visit) -> Response:
         file = find_bank_file(connection, visit.need("id"))
         taken = find_file_to_sign(connection, visit.need("id"))
         debit = find_open_debit(connection, visit.need("id")) if taken is None else taken.open_debit
-    if file is None:
-        raise PageError.not_found(f"bank file {visit.need('id')}")
-    return visit.render("bank_file", file=file, taken=taken, debit=debit)
+        if file is None:
+            raise PageError.not_found(f"bank file {visit.need('id')}")
+        failed = [payment for payment in file.get("payments", ()) if payment["state"] == "rejected"]
+        whereabouts = find_whereabouts(connection, [payment["end_to_end_id"] for payment in failed])
+    left_out = {id_ for id_, parts in whereabouts.items() if parts[0].place is Place.LEFT_OUT}
+    return visit.render("bank_file", file=file, taken=taken, debit=debit, left_out=left_out)
 
 
 def show_settlement(visit: Visit) -> Response:

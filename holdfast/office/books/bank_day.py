@@ -29,7 +29,6 @@ from holdfast.office.books.day_close import days_without_statement
 from infra.postgres.engine import read_now
 from infra.postgres.tables.journal import MAY_PRECEDE_ENTRY
 from ledger.ids import ShopId
-from schemas.fields import format_rfc3339
 from workers.query.listing.exports import LATEST, read_batches
 
 # The time that workers have to match a statement's entries. Changing it changes closed periods.
@@ -109,7 +108,7 @@ def find_provisional_reasons(
 def _explain_provisional(connection: Connection, currency: str, day: date) -> Iterator[str]:
     now = read_now(connection)
     if now < (until := final_from(end_of(day))):
-        yield f"the period is open until {format_rfc3339(until)}"
+        yield f"the period is open until {until.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
         return
     accounts = [
         account for account in find_operating_accounts(connection, None) if account.currency == currency
@@ -123,7 +122,7 @@ def _explain_provisional(connection: Connection, currency: str, day: date) -> It
     if found.without_statement:
         yield f"entry {found.without_statement} is in no statement yet"
     if found.open_since and now < (until := final_from(found.open_since + _MATCHED_WITHIN)):
-        yield f"entries in suspense may be matched until {format_rfc3339(until)}"
+        yield f"entries in suspense may be matched until {until.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def _find_incomplete_day(connection: Connection, account: OperatingAccount, day: date) -> date | None:

@@ -25,7 +25,7 @@ from holdfast.office.books.adjustments import (
 from holdfast.office.books.bank_day import end_of, find_provisional_reasons, find_shifted
 from holdfast.office.books.journal import read_balances, with_status
 from holdfast.office.books.month_names import KIND_NAMES, Heading, Layout, Section
-from ledger.accounts import HOUSE
+from ledger.accounts import HOUSE, AccountKind
 from ledger.ids import ShopId
 from workers.query.listing.exports import Export, Record
 
@@ -38,6 +38,7 @@ _COLUMNS: Final = (
     "date", "shop", "currency", "section", "key", "name", "debit_account", "credit_account", "count", "amount"
 )  # fmt: skip
 _POSITIONS: Final = {kind: position for position, kind in enumerate(KIND_NAMES)}
+_OWED: Final = (AccountKind.HELD, AccountKind.AVAILABLE, AccountKind.IN_PAYOUT, AccountKind.RECEIVABLE)
 _DAY: Final = timedelta(days=1)
 
 
@@ -122,6 +123,8 @@ class ShopMonth:
     own: Walk
     recovered: Walk
     postings: Sequence[PostingSum]
+    # The closing balances of the sellers' accounts, unless 0. Their debts are negative.
+    owed: Mapping[AccountKind, int]
 
     @property
     def result_minor(self) -> int:
@@ -243,6 +246,7 @@ def _summarize(shop_id: str, currency: str, books: _Books) -> ShopMonth:
         postings=[
             PostingSum(movement, books.counts[movement], books.sums[movement]) for movement in movements
         ],
+        owed={account: books.closing[account] for account in _OWED if books.closing[account]},
     )
 
 

@@ -12,6 +12,7 @@ from holdfast.office.books import journal as books
 from holdfast.office.books import reports
 from holdfast.office.books.bank_day import end_of
 from holdfast.office.books.month import Month, read_month
+from holdfast.office.books.month_sales import sum_month_sales
 from infra.postgres.engine import lift_time_outs
 from ledger.accounts import HOUSE
 from workers.query.listing.exports import Export
@@ -46,8 +47,9 @@ def show_month(visit: Visit) -> Response:
         # Its cut by the bank's day reads the whole history, which can take longer than a page may.
         lift_time_outs(connection)
         report = read_month(connection, shop, month)
+        sales = sum_month_sales(connection, report)
         shops = find_shop_ids(connection)
-    return visit.render("month", report=report, month=month, shops=shops, shop=shop, house=HOUSE)
+    return visit.render("month", report=report, sales=sales, month=month, shops=shops, shop=shop, house=HOUSE)
 
 
 def download_month(visit: Visit) -> Response:

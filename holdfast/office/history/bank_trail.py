@@ -1,6 +1,6 @@
 """Link statement entries and bank instructions to their orders and files."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 from uuid import UUID
@@ -63,12 +63,10 @@ def trace_transfer(connection: Connection, end_to_end_id: str) -> BankTrail | No
     return _trail(connection, about, instruction, _find_lines_of(connection, instruction))
 
 
-def locate_instruction(connection: Connection, trail: BankTrail) -> Sequence[Whereabouts]:
-    """Return where the money of a trail's instruction is; empty if it has none, or its state says it all."""
-    if trail.instruction is None:
-        return ()
-    end_to_end_id = trail.instruction["end_to_end_id"]
-    return find_whereabouts(connection, [end_to_end_id]).get(end_to_end_id, ())
+def locate_transfers(connection: Connection, trail: BankTrail) -> Mapping[str, Sequence[Whereabouts]]:
+    """Return where a trail's instruction and returns are, by end-to-end id, unless a state says it all."""
+    transfers = [trail.instruction, *trail.returns] if trail.instruction else trail.returns
+    return find_whereabouts(connection, [transfer["end_to_end_id"] for transfer in transfers])
 
 
 def _trail(connection: Connection, about: list[Row], instruction: Row | None, lines: list[Row]) -> BankTrail:

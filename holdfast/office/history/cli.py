@@ -16,7 +16,7 @@ from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
-from holdfast.office.history.bank_trail import BankTrail, locate_instruction, trace_entry, trace_transfer
+from holdfast.office.history.bank_trail import BankTrail, locate_transfers, trace_entry, trace_transfer
 from holdfast.office.history.notices import CardPayment, find_card_payments, trace_early_notices
 from holdfast.office.history.order_history import trace_order
 from holdfast.office.history.places import explain_place
@@ -252,7 +252,7 @@ def _trace_from_the_bank(bank_line: tuple[str, str] | None, transfer: str, *, as
     """Trace a statement entry or a transfer through the bank files to its order or withdrawal."""
     with Environment(Resource.DATABASE).reading() as connection:
         found = trace_entry(connection, *bank_line) if bank_line else trace_transfer(connection, transfer)
-        whereabouts = locate_instruction(connection, found) if found else ()
+        whereabouts = locate_transfers(connection, found) if found else {}
     if found is None and bank_line:
         raise CommandFailed(f"bank {bank_line[0]} has reported no entry {bank_line[1]}")
     if found is None:
@@ -263,14 +263,14 @@ def _trace_from_the_bank(bank_line: tuple[str, str] | None, transfer: str, *, as
         _print_trail(found, whereabouts)
 
 
-def _print_trail(found: BankTrail, whereabouts: Sequence[Whereabouts]) -> None:
+def _print_trail(found: BankTrail, whereabouts: Mapping[str, Sequence[Whereabouts]]) -> None:
     instruction = found.instruction
     if instruction is not None:
         kind = instruction["what"].replace("_", " ")
         amount = money(instruction["amount"], instruction["currency"])
         print_line(f"{kind} {instruction['end_to_end_id']} of {amount} is {instruction['state']}")
-    for part in whereabouts:
-        print_line(f"{money(part.amount_minor, part.currency)} {explain_place(part)}")
+        for part in whereabouts.get(instruction["end_to_end_id"], ()):
+            print_line(f"{money(part.amount_minor, part.currency)} {explain_place(part)}")
     print_table(
         ("", "bank", "entry", "account", "statement", "booked (UTC)", "amount#", "status"),
         [
@@ -290,6 +290,8 @@ def _print_trail(found: BankTrail, whereabouts: Sequence[Whereabouts]) -> None:
     for sent in found.returns:
         amount = money(sent["amount"], sent["currency"])
         print_line(f"return {sent['end_to_end_id']} of {amount} to the payer is {sent['state']}")
+        for part in whereabouts.get(sent["end_to_end_id"], ()):
+            print_line(f"it {explain_place(part)}")
     for file in found.files:
         print_line(f"{file['what']} file {file['file']}" + (f": {file['reason']}" if file["reason"] else ""))
     for subject in found.about:

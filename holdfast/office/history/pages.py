@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from holdfast.console.formats import action_label, words
 from holdfast.console.web import PageError, Visit, page
-from holdfast.office.history.bank_trail import locate_instruction, trace_entry, trace_transfer
+from holdfast.office.history.bank_trail import locate_transfers, trace_entry, trace_transfer
 from holdfast.office.history.headlines import describe_share, headline, payout_state
 from holdfast.office.history.order_history import trace_order
 from holdfast.office.history.timeline import History, TimelineEntry
@@ -133,7 +133,7 @@ def show_entry(visit: Visit) -> Response:
     with visit.reading() as connection:
         trail = trace_entry(connection, bank, entry)
         is_unmatched = bool(sum_suspense(connection, SuspenseFilter(bank_id=bank, statement_line=entry)))
-        whereabouts = locate_instruction(connection, trail) if trail else ()
+        whereabouts = locate_transfers(connection, trail) if trail else {}
     if trail is None:
         raise PageError.not_found(f"entry {entry} of bank {bank}")
     return visit.render(
@@ -150,7 +150,7 @@ def show_entry(visit: Visit) -> Response:
 def show_transfer(visit: Visit) -> Response:
     with visit.reading() as connection:
         trail = trace_transfer(connection, visit.need("id"))
-        whereabouts = locate_instruction(connection, trail) if trail else ()
+        whereabouts = locate_transfers(connection, trail) if trail else {}
     if trail is None:
         raise PageError.not_found(f"transfer {visit.need('id')}")
     return visit.render(

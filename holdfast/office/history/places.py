@@ -13,11 +13,16 @@ PLACES: Final[Mapping[Place, str]] = {
     Place.STOPPED: "has not been sent, and is stopped because {stop}",
     Place.CANCELLING: "has not been sent, and is being cancelled because {stop}",
     Place.FAILING: "has failed ({code}), which is booked at the next status check, within an hour",
+    Place.LEFT_OUT: "was not paid, because the signer left it out of payment file {file}",
     Place.UNCOLLECTED: "is in payment file {file}, which the bank's client has not collected",
     Place.TAKEN: "is in payment file {file}, which {taken_by} took; no statement shows yet that it was paid",
     Place.MAYBE_AT_BANK: "may have reached the bank, which has not confirmed it",
     Place.HELD_AT_BANK: "is held at the bank ({code})",
     Place.AT_BANK: "is at the bank, which has not reported a final status",
+    Place.NOT_DEBITED: (
+        "is in payment file {file}, of which the bank has debited only other payments: check in the online"
+        " banking whether the signer left it out"
+    ),
     Place.OTHER_ACCOUNT: "was debited, but the debit names another account than payment file {file}",
 }
 STOPS: Final[Mapping[GateReason | None, str]] = {
@@ -43,7 +48,7 @@ _LATE_STOPS: Final[Mapping[Place, str]] = {
     Place.TAKEN: "Do not sign that file, because {stop}; if it is signed, ask the bank to recall the payment",
     Place.MAYBE_AT_BANK: "It is not sent again, because {stop}",
     **dict.fromkeys(
-        (Place.UNCOLLECTED, Place.HELD_AT_BANK, Place.AT_BANK),
+        (Place.UNCOLLECTED, Place.HELD_AT_BANK, Place.AT_BANK, Place.NOT_DEBITED),
         "It had left before the stop ({stop})",
     ),
 }

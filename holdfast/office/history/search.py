@@ -47,7 +47,7 @@ class Hit:
     @property
     def is_exact(self) -> bool:
         """Whether the text identifies the record, and does not merely fit it."""
-        return self.matched not in {"amount", "buyer"} and not self.matched.startswith("start of")
+        return self.matched != "buyer" and not self.matched.startswith(("amount", "start of"))
 
 
 def _in_each(owners: str, hit: str) -> str:
@@ -165,6 +165,13 @@ _BY_AMOUNT: Final = (
         ORDER BY received_at DESC""",
     f"""{_withdrawals("amount")} FROM withdrawals WHERE {_IS_RECENT} AND {_HAS_AMOUNT}
         ORDER BY reserved_at DESC""",
+    f"""SELECT 'order', shop_id, order_id, 'amount of a refund', amount_minor, currency, requested_at
+        FROM refunds WHERE requested_at >= :since AND {_HAS_AMOUNT} ORDER BY requested_at DESC""",
+    f"""SELECT 'transfer', '', end_to_end_id, 'amount of a return', amount_minor, currency, created_at
+        FROM credit_returns WHERE refund_key IS NULL AND created_at >= :since AND {_HAS_AMOUNT}
+        ORDER BY created_at DESC""",
+    f"""SELECT 'payout', shop_id, reference, 'amount', amount_minor, currency, proposed_at
+        FROM shop_payouts WHERE proposed_at >= :since AND {_HAS_AMOUNT} ORDER BY proposed_at DESC""",
     f"""{_settlements("amount")} FROM settlements
         WHERE received_at >= :since AND abs(net_minor) = CAST(CAST(:amounts AS jsonb) ->> currency AS bigint)
         ORDER BY received_at DESC""",

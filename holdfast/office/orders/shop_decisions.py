@@ -80,7 +80,8 @@ def describe_rejection(work: UnitOfWork) -> str:
                 f"dispute {answer.dispute_id} is already resolved differently, and the first decision counts"
             )
         if isinstance(answer, RefundRejected | DisputeRejected | CancellationRejected):
-            return f"{answer.reason}: {answer.detail}"
+            # The detail may begin with the event's field, which operators do not see.
+            return f"{answer.reason}: {(answer.detail or '').removeprefix('refunds: ')}"
     return "the request conflicts with an earlier decision"
 
 

@@ -22,6 +22,7 @@ from accounting.reconciliation.opening_store import sum_opening_additions
 from accounting.reconciliation.store import find_operating_accounts
 from holdfast.monitoring.gauges import COUNT_AT_MOST, GAUGES
 from holdfast.office.books.adjustments import find_chargeback_adjustments
+from holdfast.office.suspense.lists import SuspenseFilter, find_unpaid_returns, sum_suspense
 from infra.postgres.engine import read_now
 from ledger.accounts import ASSET_KINDS, AccountKind
 from ledger.postings import PostingKind
@@ -52,6 +53,14 @@ class Totals:
     unfunded: int
     # What the accounts' opening balances add to `bank_cash`.
     opening: int
+    # The parts of `suspense` that the page Suspense lists: credits less debits, and unpaid returns.
+    unmatched: int
+    returning: int
+
+    @property
+    def unmatched_rows(self) -> int:
+        """The rest: the rows of providers' reports that match no order."""
+        return self.suspense - self.unmatched - self.returning
 
     @property
     def cash_at_bank(self) -> int:
@@ -89,6 +98,14 @@ def read_totals(connection: Connection, parts: IncomingParts) -> list[Totals]:
         balances[row.currency][row.account] = int(-row.net if row.account in ASSET_KINDS else row.net)
     accounts = [name for name in Totals.__slots__ if name in set(AccountKind) - {AccountKind.INCOMING}]
     openings = sum_opening_additions(connection)
+    unmatched: Counter[str] = Counter()
+    for entries in sum_suspense(connection, SuspenseFilter(has_provider_lines=False)):
+        unmatched[entries.currency] += (
+            entries.amount_minor if entries.kind == "credit" else -entries.amount_minor
+        )
+    returning: Counter[str] = Counter()
+    for unpaid in find_unpaid_returns(connection):
+        returning[unpaid.currency] += unpaid.amount_minor
     totals = []
     for currency, balance in sorted(balances.items()):
         incoming_minor = balance["incoming"] - parts.borne[currency]
@@ -101,6 +118,8 @@ def read_totals(connection: Connection, parts: IncomingParts) -> list[Totals]:
                 incoming=max(0, incoming_minor),
                 unfunded=max(0, unfunded_minor),
                 opening=openings[currency],
+                unmatched=unmatched[currency],
+                returning=returning[currency],
             )
         )
     return totals

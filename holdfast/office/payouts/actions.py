@@ -4,9 +4,18 @@ from typing import Final
 
 from accounting.actions.kinds import ActionKind, Details, SubjectKind
 from accounting.amounts import money
+from holdfast.rendering import without_transfer_id
 
 # The outcome of a transfer that operators have resolved.
 VERDICTS: Final = {"verdict": {"made": "the bank paid it", "not_made": "the bank did not pay it"}}
+
+
+def _list_leaving(_subject: str, details: Details) -> Details:
+    """Give each transfer that a resumption lets go a line of its own."""
+    if "leaving" not in details:
+        return details
+    transfers = map(without_transfer_id, details["leaving"].split("; "))
+    return {**details, "leaving": {str(number): line for number, line in enumerate(transfers, 1)}}
 
 
 def _list_payouts(_subject: str, details: Details) -> Details:
@@ -22,7 +31,9 @@ def _format_payout(recorded: str) -> str:
 
 
 PAYOUTS_PAUSED: Final = ActionKind("payouts_paused", SubjectKind.SHOP, "payouts paused")
-PAYOUTS_RESUMED: Final = ActionKind("payouts_resumed", SubjectKind.SHOP, "payouts resumed")
+PAYOUTS_RESUMED: Final = ActionKind(
+    "payouts_resumed", SubjectKind.SHOP, "payouts resumed", describe=_list_leaving
+)
 WITHDRAWAL_LIMITS_CHANGED: Final = ActionKind(
     "withdrawal_limits_changed",
     SubjectKind.WITHDRAWAL_LIMITS,

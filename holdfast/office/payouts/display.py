@@ -44,6 +44,8 @@ DISPLAY: Final = Display(
             "maybe_at_bank": "may be at the bank",
             "held_at_bank": "held at the bank",
             "at_bank": "at the bank",
+            "not_debited": "not debited with its file",
+            "left_out": "left out by the signer",
             "other_account": "debit names another account",
         },
         "transfer": TRANSFER_LABELS,

@@ -22,17 +22,22 @@ from infra.postgres.lookups import FENCE
 from workers.payout.gate.decisions import UNSENT, GateReason, GateVerdict, TransferStage
 from workers.payout.gate.store import gate_sql
 
+# The stored name of the command that fails the payments which a signer left out.
+LEFT_OUT_COMMAND: Final = "bank files left-out"
+
 
 class Place(StrEnum):
     """Where a transfer is, from the farthest to the nearest."""
 
     OTHER_ACCOUNT = "other_account"  # debited, and the debit names another account than its file
     AT_BANK = "at_bank"
+    NOT_DEBITED = "not_debited"  # the bank has debited only other payments of the file that was taken
     HELD_AT_BANK = "held_at_bank"
     MAYBE_AT_BANK = "maybe_at_bank"
     TAKEN = "taken"  # an operator has its file, and nothing shows that the bank has it
     UNCOLLECTED = "uncollected"  # its file is in the folder `out`
     FAILING = "failing"  # the connector has recorded its failure, which is not booked yet
+    LEFT_OUT = "left_out"  # operators have recorded that the signer left it out of its file
     QUEUED = "queued"
     AWAITS_TAKE = "awaits_take"
     STOPPED = "stopped"  # unsent, until the stop ends
@@ -68,27 +73,34 @@ class Whereabouts:
 _TRANSFERS: Final = text(f"""
     SELECT given.id, coalesce(g.amount_minor, c.amount_minor) AS amount_minor,
            coalesce(g.currency, c.currency) AS currency, g.stage, g.verdict, g.reason AS stop,
-           c.message_id, c.state, c.reason, c.hold_reason, c.is_mismatch
+           c.message_id, c.state, c.reason, c.hold_reason, c.is_mismatch, c.is_left_out
     FROM unnest((SELECT CAST(:ids AS text[]))) AS given(id)
     CROSS JOIN LATERAL (
-        SELECT given.id AS end_to_end_id
+        SELECT given.id AS end_to_end_id, true AS is_current
         UNION ALL
-        SELECT part.end_to_end_id FROM refunds AS r JOIN credit_returns AS part USING (refund_key)
+        SELECT part.end_to_end_id, part.refund_attempt = r.attempt
+        FROM refunds AS r JOIN credit_returns AS part USING (refund_key)
         WHERE r.end_to_end_id = given.id AND r.by_credits {FENCE}
     ) AS t
     LEFT JOIN LATERAL {gate_sql("t")} AS g ON true
     LEFT JOIN LATERAL (
         SELECT amount_minor, currency, message_id, state, reason, hold_reason,
                state = 'settled' AND EXISTS (SELECT FROM connector.payee_mismatches
-                                             WHERE end_to_end_id = t.end_to_end_id {FENCE}) AS is_mismatch
-        FROM connector.transfers WHERE end_to_end_id = t.end_to_end_id LIMIT 1
+                                             WHERE end_to_end_id = t.end_to_end_id {FENCE}) AS is_mismatch,
+               t.is_current AND state = 'rejected' AND is_cancelled AND EXISTS (
+                   SELECT FROM operator_actions AS a JOIN proposals AS p USING (proposal_id)
+                   WHERE a.subject = sent.message_id AND p.command = '{LEFT_OUT_COMMAND}'
+                     AND a.details -> 'payments' @> to_jsonb(t.end_to_end_id) {FENCE}) AS is_left_out
+        FROM connector.transfers AS sent WHERE end_to_end_id = t.end_to_end_id LIMIT 1
     ) AS c ON true
-    WHERE g.is_open OR c.is_mismatch ORDER BY t.end_to_end_id
+    WHERE g.is_open OR c.is_mismatch OR c.is_left_out ORDER BY t.end_to_end_id
 """)
 # Asked once for each file, because these conditions read its other payments.
 _FILES: Final = text(f"""
     SELECT f.message_id, f.upload_stage, f.taken_by, f.out_name IS NOT NULL AS is_in_out,
-           {is_answered_sql("f")} AS is_answered, {is_stopped_sql("f")} AS is_stopped
+           {is_answered_sql("f")} AS is_answered, {is_stopped_sql("f")} AS is_stopped,
+           EXISTS (SELECT FROM connector.transfers
+                   WHERE message_id = f.message_id AND state IN ('settled', 'returned')) AS is_debited
     FROM connector.payment_files AS f WHERE f.message_id = ANY(CAST(:ids AS text[]))
 """)
 _INCOMPLETE: Final = frozenset({UploadStage.STARTED, UploadStage.UPLOADED, UploadStage.UNKNOWN})
@@ -130,14 +142,22 @@ def find_whereabouts(
 def _find_place(transfer: Row[Any], file: Row[Any] | None, *, is_by_hand: bool) -> Place:
     if transfer.is_mismatch:
         return Place.OTHER_ACCOUNT
+    if transfer.is_left_out:
+        return Place.LEFT_OUT
     if transfer.stage in UNSENT:
         return _find_unsent_place(transfer, file, is_by_hand=is_by_hand)
     if transfer.stage == TransferStage.REJECTED:
         return Place.FAILING
     if transfer.stage == TransferStage.UNKNOWN:
         return Place.MAYBE_AT_BANK
+    return _find_sent_place(transfer, file)
+
+
+def _find_sent_place(transfer: Row[Any], file: Row[Any] | None) -> Place:
     if transfer.state == "pending" and transfer.hold_reason:
         return Place.HELD_AT_BANK
+    if transfer.state == "pending" and file is not None and file.taken_by and file.is_debited:
+        return Place.NOT_DEBITED
     return Place.AT_BANK if file is None or file.is_answered else _find_unanswered_place(file)
 
 

@@ -24,6 +24,7 @@ from sqlalchemy import (
 
 from accounting.facts import is_unpaid_sql
 from accounting.reconciliation.manual_refund_store import RefundFit, find_refund_fits
+from accounting.reconciliation.open_transfers import is_open_transfer_sql
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_files
 from holdfast.office.suspense.quoted_orders import QuotedOrder, QuotingEntry, find_quoted_orders
@@ -341,3 +342,23 @@ def sum_suspense(connection: Connection, only: SuspenseFilter) -> list[SuspenseT
     return [
         SuspenseTotal(row.currency, row.kind, row.lines, int(row.total)) for row in connection.execute(query)
     ]
+
+
+@dataclass(frozen=True, slots=True)
+class UnpaidReturn:
+    """A credit that is being sent back to its payer. Its money stays in suspense until the bank has paid."""
+
+    end_to_end_id: str
+    state: str
+    amount_minor: int
+    currency: str
+    created_at: datetime
+
+
+def find_unpaid_returns(connection: Connection) -> list[UnpaidReturn]:
+    """Return the returns from suspense that have no final status, oldest first."""
+    query = f"""
+        SELECT end_to_end_id, state, amount_minor, currency, created_at FROM credit_returns AS t
+        WHERE {is_open_transfer_sql("t")} AND refund_key IS NULL ORDER BY created_at, end_to_end_id
+    """
+    return [UnpaidReturn(**row._asdict()) for row in connection.execute(text(query))]

@@ -9,7 +9,14 @@ from starlette.responses import Response
 from banks.iso20022.payments.file_store import find_origin
 from holdfast.console.web import Visit, page
 from holdfast.office.bank.files.payer_commands import ShowPayer
-from holdfast.office.suspense.lists import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
+from holdfast.office.payouts.whereabouts import find_whereabouts
+from holdfast.office.suspense.lists import (
+    SuspenseEntry,
+    SuspenseFilter,
+    find_suspense,
+    find_unpaid_returns,
+    sum_suspense,
+)
 from holdfast.office.suspense.waiting_settlements import find_waiting_settlements
 from workers.query.listing.paging import page_of
 from workers.query.records.orders import recent_since
@@ -52,6 +59,8 @@ def show_suspense(visit: Visit) -> Response:
         entries = find_suspense(connection, only, limit=_A_PAGE + 1, after=after, since=since)
         settlements = find_waiting_settlements(connection, {entry.amount_minor for entry in entries})
         deposits = find_missing_deposits(connection)
+        returns = find_unpaid_returns(connection) if only == _EVERY_ENTRY else []
+        whereabouts = find_whereabouts(connection, [sent.end_to_end_id for sent in returns[:_A_PAGE]])
         origins = {
             entry.key: find_origin(connection, entry.bank_id, entry.statement_line.partition(_PART)[0])
             for entry in entries
@@ -65,6 +74,9 @@ def show_suspense(visit: Visit) -> Response:
         instalments=lambda entry, order: _instalments(entries, entry, order),
         settlements=settlements,
         deposits=deposits,
+        returns=returns[:_A_PAGE],
+        more_returns=len(returns[_A_PAGE:]),
+        whereabouts=whereabouts,
         payer_accounts={key: origin[1] for key, origin in origins.items() if origin},
         is_filtered=only != _EVERY_ENTRY,
     )

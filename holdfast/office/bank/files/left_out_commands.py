@@ -23,6 +23,7 @@ from banks.iso20022.payments.left_out import choose_by_amount, may_be_another_ch
 from holdfast.office.bank.files.commands import FileArgument, fail_payments
 from holdfast.office.bank.files.debit_commands import lock_debit, queue_assignment, require_unassigned
 from holdfast.office.bank.files.safeguards import require_no_debit, require_statements
+from holdfast.office.payouts.whereabouts import LEFT_OUT_COMMAND
 from workers.banking.debit_store import find_bank_of_debit, find_debits_of_account
 from workers.payout.gate.reports import describe_transfers
 from workers.payout.gate.store import find_open_transfers_by_id
@@ -55,7 +56,7 @@ class FailLeftOutPayments(Command):
     debited, together or singly. The money can be withdrawn again, so a later debit is booked as paid late.
     """
 
-    policy = Policy("bank files left-out", Approval.TWO, "failing payments that were left out of a file")
+    policy = Policy(LEFT_OUT_COMMAND, Approval.TWO, "failing payments that were left out of a file")
     example = "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'deleted in the online banking'"
     button = "fail the payments that were left out"
     confirms_warnings = True

@@ -1,14 +1,17 @@
 """A dry run is a child process with limits, so no upload stops the connector or `approvals`."""
 
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+import psutil
 import pytest
 
 from banks.iso20022.added.dry_run_process import run_in_child
 from infra.settings import Settings
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.by_hand import BankByHand, zipped
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.statement_files import entry, mt940, statement
 
@@ -43,6 +46,26 @@ def test_child_gives_the_same_preview(bank, child):
 def test_upload_that_needs_too_much_memory_is_refused(bank, child):
     wide = statement("0", "1", entry("1.00", more="<a/>" * 2_500_000))
     assert "within 400 MiB of memory" in bank.dry_run(wide, run=partial(child, memory_mib=400)).refusal
+
+
+def test_killed_dry_run_does_not_blame_the_upload(bank, child):
+    def kill_child():
+        [reader] = wait_until(
+            lambda: [
+                process
+                for process in psutil.Process().children()
+                if run_in_child.__module__ in process.cmdline()
+            ],
+            "the dry run's process",
+        )
+        reader.kill()
+
+    with ThreadPoolExecutor() as pool:
+        killed = pool.submit(kill_child)
+        answer = bank.dry_run(iso.statement([iso.Entry("12.50")], "0.00", "12.50"), run=child)
+        killed.result()
+    assert answer.is_temporary
+    assert "was killed" in answer.refusal
 
 
 def test_upload_that_takes_too_long_is_refused(bank, child):

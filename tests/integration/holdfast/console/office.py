@@ -18,6 +18,7 @@ from psycopg import sql
 from holdfast.approvals.worker import execute_all
 from holdfast.cli.app import main
 from holdfast.console.config import load_console_settings, read_exposure
+from holdfast.console.pages import actions
 from holdfast.console.server import serving
 from holdfast.console.sessions import Sessions
 from holdfast.console.web import Console
@@ -73,8 +74,10 @@ class Browser(httpx.Client):
         return text_of(response)
 
     def run(self, path, password="", **form):
-        """Send an action's form and confirm it."""
+        """Send an action's form and confirm it, unless its review refuses it."""
         review = self.submit(path, **form)
+        if review.status_code == 422:
+            return review
         assert review.status_code == 200, text_of(review)
         return self.submit("/confirm", token=value_of(review, "token"), password=password)
 
@@ -165,6 +168,7 @@ def open_office(database_url, broker_url="amqp://unused@unused.invalid/") -> Ite
             settings = load_settings()
         # A slow machine must not turn an outcome into "still queued".
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(approvals_page, "WAIT_SECONDS", 50.0)
+        leaving.enter_context(pytest.MonkeyPatch.context()).setattr(actions, "CHECK_SECONDS", 50.0)
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(readings, "_LONG_WAIT_SECONDS", 50.0)
         office = Office(database_url, leaving)
         engine = leaving.enter_context(database_engine(database_url))

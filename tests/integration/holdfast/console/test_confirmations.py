@@ -38,8 +38,8 @@ def test_double_click_on_a_confirmation_shows_its_result(office, ada):
 
 
 def test_double_click_on_a_refused_confirmation_shows_the_refusal(ada):
-    review = ada.submit("/actions/clawback?shop=lantern&seller=nobody", amount="1", currency="EUR", why="x")
-    assert "has no seller nobody" in text_of(double_click(ada, "/confirm", token=value_of(review, "token")))
+    review = ada.submit("/actions/pause?shop=nowhere", why="x")
+    assert "holdfast shop create" in text_of(double_click(ada, "/confirm", token=value_of(review, "token")))
 
 
 @pytest.mark.parametrize(

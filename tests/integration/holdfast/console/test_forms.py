@@ -80,10 +80,11 @@ def test_an_error_names_the_field_by_its_label(ada, path, form, message):
 
 
 def test_form_ignores_tampered_record_id_and_keeps_input_on_going_back(ada):
-    review = ada.submit("/actions/match?bank=sim&entry=L-900", entry="L-901", shop="a", order="b", why="c d")
-    assert "Entry L-900" in text_of(review)
+    typed = {"amount": "1.00", "currency": "EUR", "why": "c d"}
+    review = ada.submit("/actions/clawback?shop=lantern&seller=s-1", seller="s-2", **typed)
+    assert "Seller s-1" in text_of(review)
     form = ada.get(html.unescape(re.search(r'href="([^"]*)">Change', review.text)[1]))
-    assert [value_of(form, name) for name in ("shop", "order", "why")] == ["a", "b", "c d"]
+    assert {name: value_of(form, name) for name in typed} == typed
     assert ada.submit("/confirm", token=value_of(review, "token")).status_code == 409
 
 

@@ -12,6 +12,7 @@ import pytest
 from holdfast.console import downloads
 from holdfast.console.formats import number
 from holdfast.office import record_lists as lists
+from holdfast.office.books import month_sales
 from holdfast.office.books import pages as reports
 from tests.integration.holdfast.console.books import SHOP, an_order
 from tests.integration.holdfast.console.office import download, text_of
@@ -177,11 +178,32 @@ def test_month_on_a_page_shows_the_figures_of_its_file_and_why_it_is_not_final(o
         cells = (row["name"], *(postings if row["count"] else ()), f"{Decimal(row['amount']):,}")
         assert " ".join(cells) in text
     assert "The figures in EUR are not final yet." in text
-    assert "The period is open until" in text
+    assert re.search(r"The period is open until [0-9-]{10} [0-9:]{5} UTC\.", text)
     assert file_name(ada, f"/reports/month.csv?month={month}&shop=other") == f"month-other-{month}.csv"
     assert "lantern, EUR" not in ada.read(f"/reports/month?month={month}&shop=other")
     assert "Nothing was booked in this month." in ada.read("/reports/month?month=2020-01")
     assert "must be a month such as 2026-12" in text_of(ada.get("/reports/month?month=January"))
+
+
+def test_month_page_has_the_sales_and_the_debt_to_sellers_of_the_other_reports(office, ada, monkeypatch):
+    month = office.harness.value("SELECT to_char(max(booked_at) AT TIME ZONE 'UTC', 'YYYY-MM') FROM postings")
+    path = f"/reports/month?month={month}&shop=lantern"
+    text = ada.read(path).partition("lantern, EUR")[2]
+    link = html.unescape(re.search(r'href="(/reports/sellers.csv[^"]*)"', ada.get(path).text)[1])
+    sellers = [row for row in download(ada, link) if row["currency"] == "EUR"]
+    orders = sum(int(row["orders"]) for row in sellers)
+    assert f"{orders} sales {sum(Decimal(row['gross']) for row in sellers):,}" in text
+    assert f"Sellers' net {sum(Decimal(row['net']) for row in sellers):,}" in text
+    balances = download(ada, "/reports/trial-balance.csv?shop=lantern&cash=bank-day&chargebacks=net")
+    owed = sum(
+        Decimal(row["credit"]) - Decimal(row["debit"])
+        for row in balances
+        if row["currency"] == "EUR" and row["account"] in {"held", "available", "in_payout", "receivable"}
+    )
+    assert re.search(r"Total (\S+)", text)[1] == f"{owed:,}"
+
+    monkeypatch.setattr(month_sales, "MAX_POSTINGS", 1)
+    assert "This month is too large to add up here." in ada.read(path)
 
 
 def test_sellers_report_can_be_by_month(ada):

@@ -2,6 +2,8 @@
 
 import json
 import re
+from datetime import UTC, datetime
+from decimal import Decimal
 
 import pytest
 
@@ -10,9 +12,15 @@ from holdfast.cli.app import main
 from holdfast.office.payouts.destination_commands import AddShopDestination
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.holdfast.console.office import text_of
-from tests.integration.workers.payout.gate.market import OTHER_WITHDRAWAL, WITHDRAWAL, Market
+from tests.integration.workers.payout.gate.market import (
+    CREDIT_RETURN,
+    OTHER_WITHDRAWAL,
+    WITHDRAWAL,
+    Market,
+)
 from tests.integration.workers.payout.gate.stops import STOPS, commit_file
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.events import order_data, order_paid, refund_requested
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.takes import connector_by_hand, switch, take
 
@@ -177,3 +185,86 @@ def test_payout_whose_debit_names_another_account_does_not_read_as_paid(market, 
     assert market.money().get("in_payout", 0) == 0
     assert badges_of_withdrawal(ada, market) == {"Debit names another account"}
     assert headline(ada, market).startswith("was debited, but the debit names another account than")
+
+
+def test_unpaid_return_is_shown_wherever_its_money_counts(market, ada):
+    market.with_every_kind().submit()
+    query = """SELECT r.end_to_end_id || ' ' || statement_line FROM credit_returns AS r
+               JOIN bank_credits USING (credit_id) WHERE refund_key IS NULL
+               ORDER BY r.created_at DESC LIMIT 1"""
+    transfer, entry = market.harness.value(query).split()
+    assert "Waits to be taken It has not been sent yet" in ada.read(f"/entry?bank=haus&id={entry}")
+    ada.run("/actions/pause", why="fraud")
+    assert "Stopped, not sent" in ada.read(f"/entry?bank=haus&id={entry}")
+
+    returns = ada.read("/suspense").partition("Returns that are not paid yet")[2]
+    assert f"{transfer} Stopped, not sent {CREDIT_RETURN / 100:.2f} EUR" in returns
+    unpaid = sum(map(Decimal, re.findall(r"([0-9.]+) EUR", returns)))
+    overview = ada.read("/")
+    assert f"Returns to payers, not paid yet {unpaid} EUR" in overview
+    assert "card settlements" not in overview
+
+    assert f"{transfer} amount of a return" in ada.read(f"/search?q={CREDIT_RETURN / 100:.2f}")
+
+
+def test_search_finds_a_refund_by_its_amount(market, ada):
+    order = order_data(splits={market.seller: 9_000}, currency="EUR")
+    market.harness.send_orders(order_paid(market.shop, order))
+    market.harness.receive_escrow_events(refund_requested(market.shop, order, {market.seller: 1_357}))
+    assert re.search(f"{order['order_id']} .*amount of a refund", ada.read("/search?q=13.57"))
+
+
+def test_pause_lists_a_line_for_each_transfer_after_its_warning(market, ada):
+    other, _ = market.a_seller(10_000)
+    market.withdraw()
+    market.submit()
+    take(market.harness, market.connector)
+    [file] = market.connector.kept.names()
+    market.withdraw(OTHER_WITHDRAWAL, other)
+    market.submit()
+
+    page = ada.run("/actions/pause", shop=market.shop, why="fraud")
+
+    lines = re.search(r'role="status">(.*?)</p>', page.text)[1].split("<br>")
+    assert lines[0].startswith(f"Do not sign {file}.")
+    assert lines[1] == f"Done: payouts of {market.shop} are paused"
+    assert lines[2].startswith(f"stopped: withdrawal {market.shop}/w-{OTHER_WITHDRAWAL}, ")
+    assert transfer_of(market, OTHER_WITHDRAWAL) not in "".join(lines)
+    assert f"Stopped: 1 payment, in all {OTHER_WITHDRAWAL / 100:.2f} EUR." in text_of(page)
+    assert "No payment waits" not in text_of(page)
+
+
+def test_proposal_to_resume_has_a_line_for_each_transfer(market, ada, office):
+    market.withdraw()
+    market.withdraw(OTHER_WITHDRAWAL, market.a_seller(10_000)[0])
+    ada.run("/actions/pause", shop=market.shop, why="fraud")
+    with office.logged_in(office.sam) as sam:
+        page = text_of(sam.run("/actions/resume", shop=market.shop, why="cleared"))
+    assert f"Leaving 1 withdrawal {market.shop}/w-{WITHDRAWAL}, 50.00 EUR to d-1 Leaving 2 " in page
+
+
+def test_payment_that_the_signer_left_out_says_so(market, ada, ben, office):
+    other, _ = market.a_seller(10_000)
+    market.withdraw()
+    market.withdraw(OTHER_WITHDRAWAL, other)
+    market.submit()
+    take(market.harness, market.connector)
+    [file] = market.connector.kept.names()
+    paid = f"{OTHER_WITHDRAWAL / 100:.2f}"
+    debit = iso.Entry(
+        paid, "DBIT", code="PMNT/ICDT/ESCT", end_to_end_id=transfer_of(market, OTHER_WITHDRAWAL)
+    )
+    market.connector.receive("day.xml", iso.statement([debit], paid, "0.00"))
+    assert badges_of_withdrawal(ada, market) == {"Not debited with its file"}
+    market.connector.receive("today.xml", iso.statement([], day=datetime.now(UTC).date(), sequence=2))
+
+    form = {"payment": transfer_of(market, WITHDRAWAL), "evidence": "deleted at the bank", "why": "x"}
+    proposal = ada.run(f"/actions/bank-files-left-out?file={file}", **form)
+    assert proposal.status_code == 200, text_of(proposal)[300:]
+    assert "approved and executed" in ben.approve(proposal.url.params["id"], office.ben.password).text
+    market.harness.fire_timers("check_transfer")
+
+    assert badges_of_withdrawal(ada, market) == {"Left out by the signer"}
+    assert headline(ada, market) == f"was not paid, because the signer left it out of payment file {file}."
+    assert "The signer left it out." in ada.read(f"/bank/file?id={file}")
+    assert "CANC" not in ada.read(f"/transfer?id={transfer_of(market, WITHDRAWAL)}")

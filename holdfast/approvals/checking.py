@@ -1,0 +1,97 @@
+"""What a request would lead to: `approvals` runs it as it would run the real one, and rolls it back."""
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from enum import StrEnum
+from typing import Annotated, Final, Self
+
+from accounting.actions.command import BaseCommand, Rule
+from accounting.actions.context import CommandSession, Context
+from accounting.actions.disclosure import Disclosure
+from accounting.actions.fields import File, InputFile, Option, ValidationContext
+from accounting.actions.policy import Actor, Approval, Area, Policy
+from accounting.errors import ApprovalRequired, CommandFailed
+from holdfast.approvals import store
+from holdfast.approvals.catalogue import find_command
+from holdfast.command_names import current_name
+
+# The approver during a dry run.
+PENDING_APPROVER: Final = "(whoever approves)"
+
+
+class Outcome(StrEnum):
+    """What submitting a request leads to."""
+
+    EXECUTED = "executed"
+    PROPOSED = "proposed"
+    REFUSED = "refused"
+
+
+def choose_rule(policy: Policy, actor: Actor, roles: Collection[str]) -> Rule:
+    """Return when this operator's request needs an approver; refuse one that they may not even propose."""
+    if not policy.may_request(roles):
+        raise lacks_role(policy, actor)
+    has_role = any(role in roles for role in policy.area.value)
+    return Rule.AS_REQUIRED if has_role or policy.approval is Approval.TWO_CALLS else Rule.ALWAYS
+
+
+def lacks_role(policy: Policy, actor: Actor) -> CommandFailed:
+    """Return the refusal of an operator whose roles do not cover a command."""
+    return CommandFailed(
+        f"`{current_name(policy.name)}` needs the role {' or '.join(policy.area.value)}, which"
+        f" {actor.name} does not have"
+    )
+
+
+class CheckRequest(Disclosure):
+    """Say whether a request would be executed, proposed or refused now. It changes and logs nothing."""
+
+    policy = Policy(store.CHECK, Approval.ONE, area=Area.SENDERS)
+    has_subcommand = False
+
+    # A file, so that it is deleted with the answer: the operator may never submit these values.
+    request: Annotated[File, Option(help="The command's name, options and reason, as JSON.")]
+
+    @classmethod
+    def of(cls, command: BaseCommand) -> Self:
+        """Return the check of a command that has no files."""
+        request = {"command": command.policy.name, "content": command.encode(), "why": command.why}
+        return cls(request=InputFile("request", json.dumps(request)))
+
+    def disclose(self, context: Context) -> Mapping[str, object]:
+        try:
+            return {"outcome": self._find_outcome(context)}
+        except CommandFailed as refusal:
+            return {"outcome": Outcome.REFUSED, "refusal": str(refusal)}
+
+    def _find_outcome(self, context: Context) -> Outcome:
+        request = json.loads(self.request.text)
+        kind = find_command(request["command"])
+        checked = context.session.request
+        if checked is None or kind is None or not can_check(kind):
+            raise CommandFailed(f"`{request['command']}` cannot be checked")
+        command = kind.decode(
+            request["content"], why=request["why"], source=ValidationContext(is_stored=True)
+        )
+        actor = Actor(context.operator, checked.login)
+        rule = choose_rule(kind.policy, actor, store.find_roles(context.connection, actor))
+        session = replace(context.session, policy=kind.policy, why=command.reason_given, actions=[])
+        try:
+            _rehearse(context, command, session, rule)
+        except ApprovalRequired:
+            _rehearse(context, command, replace(session, approver=PENDING_APPROVER), None)
+            if not store.find_rules(context.connection).one_operator:
+                return Outcome.PROPOSED
+        return Outcome.EXECUTED
+
+
+def can_check(kind: type[BaseCommand]) -> bool:
+    """Whether `CheckRequest` takes this command; the policy of any other says what it leads to."""
+    return kind.policy.is_queued and kind.policy.second_call is None and not issubclass(kind, Disclosure)
+
+
+def _rehearse(context: Context, command: BaseCommand, session: CommandSession, rule: Rule | None) -> None:
+    with context.connection.begin_nested() as dry_run:
+        command.rehearse(session, within=context.connection, rule=rule)
+        dry_run.rollback()
