@@ -30,7 +30,11 @@ class Deferred(Exception):
 
 
 class ApprovalRequired(BadUsage):
-    """The request needs two operators, and only one has made it."""
+    """
+    The request needs two operators, and only one has made it.
+
+    The `approvals` process turns it into a proposal, so only the owner's commands show the message.
+    """
 
     def __init__(self, what: str) -> None:
         super().__init__(f"{what} needs two operators: give --second-operator")

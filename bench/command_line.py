@@ -22,7 +22,7 @@ _READING = ("shop exposure shop-1", "seller show shop-1 s-1", "bank account list
 _REFUSED = (
     "shop suspend unknown --why benchmark",
     "seller freeze unknown s-1 --reason review --why benchmark",
-    "suspense return bank unknown --operator ada --second-operator ben --why benchmark",
+    "suspense return bank unknown --why benchmark",
     "withdrawal reject shop-1 unknown --why benchmark",
     "proposal show 999999",
 )

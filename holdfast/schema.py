@@ -10,7 +10,7 @@ from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
 from accounting.errors import BadUsage, CommandFailed
-from accounting.operators.store import count_operators, enforce_logins, record_set_up, register_this_login
+from accounting.operators.store import count_operators, has_any_approval, record_set_up, register_this_login
 from holdfast.approvals.carry_over_store import carry_over_first_approvals
 from holdfast.environment import Environment
 from holdfast.failures import database_failures
@@ -21,10 +21,12 @@ from infra.postgres.citus import citus_problem
 from infra.postgres.connected import ProcessSession, describe_sessions, find_process_sessions
 from infra.postgres.deployment import (
     are_logins_enforced,
-    begin_production,
+    begin_single_operator_mode,
     date_older_data,
+    enforce_logins,
     ensure_day_length,
     find_day_length,
+    is_production,
     is_single_operator_mode,
     refuses_older_code,
     require_this_code,
@@ -134,7 +136,9 @@ def upgrade_database(
             _await_old_processes(environment, warn)
         elif old := _find_old_sessions(environment):
             warn(f"finalizing although older processes are connected: {describe_sessions(old)}")
-        _finalize(environment, alone=one_operator)
+        _finalize(environment)
+    else:
+        _end_typed_names(environment, warn)
     with environment.changing() as connection:
         carry_over_first_approvals(connection, seconds=settings.proposal_seconds)
         record_set_up(connection)
@@ -181,12 +185,12 @@ def _set_up(environment: Environment, *, one_operator: bool) -> None:
                 f" {stored}, or use a new database"
             )
         ensure_own_keys(connection, environment.vault)
-        if is_new and settings.environment is Production.PRODUCTION:
-            begin_production(connection)
-        elif is_new:
-            register_this_login(connection)
+        if is_new:
+            enforce_logins(connection, production=settings.environment is Production.PRODUCTION)
+            if not is_production(connection):
+                register_this_login(connection)
         if one_operator:
-            _refuse_to_end_dual_control(connection)
+            _allow_one_operator(connection)
         record_set_up(connection)
 
 
@@ -224,22 +228,39 @@ def _migrate(settings: Settings, *, contract: bool) -> None:
             raise CommandFailed(str(error)) from error
 
 
-def _refuse_to_end_dual_control(connection: Connection) -> None:
+def _allow_one_operator(connection: Connection) -> None:
     """
-    Raise if a team of one would be left with proposals that nobody can approve.
+    Let a team of one work without approvals, unless that would end dual control that is in force.
 
     With two operators the option has no effect, so a script that has always passed it keeps working.
     """
-    if (
-        are_logins_enforced(connection)
-        and not is_single_operator_mode(connection)
-        and count_operators(connection) < _TWO
-    ):
+    if is_single_operator_mode(connection) or count_operators(connection) >= _TWO:
+        return
+    if are_logins_enforced(connection) and (is_production(connection) or has_any_approval(connection)):
         raise CommandFailed(
-            "--one-operator cannot switch dual control off once operators are identified by their logins,"
-            " as they are from the start in production. Run the command without it, and register two"
-            " operators with `holdfast operator add`"
+            "--one-operator cannot switch dual control off in production, or once a proposal has been"
+            " approved. Run the command without it, and register two operators with `holdfast operator add`"
         )
+    begin_single_operator_mode(connection)
+
+
+def _end_typed_names(environment: Environment, warn: Callable[[str], None]) -> None:
+    """
+    Enforce logins in a database that release 0.13.0 created outside production, and never finalized.
+
+    That release's processes work either way, so this does not wait for `--finalize`.
+    """
+    with environment.changing() as connection:
+        if are_logins_enforced(connection):
+            return
+        enforce_logins(connection, production=environment.settings.environment is Production.PRODUCTION)
+        record_set_up(connection)
+        operators = count_operators(connection)
+    warn(
+        f"operators are identified by their database logins from now on (registered: {operators}). Register"
+        " the others with `holdfast operator add`; then repeat `holdfast migrate`, which carries their first"
+        " approvals over"
+    )
 
 
 def _find_old_sessions(environment: Environment) -> list[ProcessSession]:
@@ -273,13 +294,14 @@ def _await_old_processes(environment: Environment, warn: Callable[[str], None]) 
         time.sleep(_LOOK_SECONDS)
 
 
-def _finalize(environment: Environment, *, alone: bool) -> None:
-    """Drop what only older releases use, and identify operators by their logins from now on."""
+def _finalize(environment: Environment) -> None:
+    """Drop what only older releases use, and enforce logins if such a release has not."""
     settings = environment.settings
     with environment.reading() as connection:
         operators = count_operators(connection)
-        proven = are_logins_enforced(connection)
-    if not proven and operators < (1 if alone else _TWO):
+        needed = 1 if is_single_operator_mode(connection) else _TWO
+        is_enforced = are_logins_enforced(connection)
+    if not is_enforced and operators < needed:
         raise CommandFailed(
             f"cannot finalize: dual control needs two operators, and {operators} are registered."
             " Register them with `holdfast operator add`, or pass --one-operator for a team of"
@@ -292,12 +314,7 @@ def _finalize(environment: Environment, *, alone: bool) -> None:
     _migrate(settings, contract=True)
     with environment.changing() as connection:
         require_this_code(connection)
-        enforce_logins(
-            connection,
-            production=settings.environment is Production.PRODUCTION,
-            alone=alone and operators < _TWO,
-            bound_minor=settings.claim_second_name_above_minor,
-        )
+        enforce_logins(connection, production=settings.environment is Production.PRODUCTION)
         record_set_up(connection)
 
 

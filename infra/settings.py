@@ -307,11 +307,6 @@ class Settings(BaseSettings):
     """
     dispute_alarm_seconds: PositiveInt = 30 * DAY_SECONDS
     """Age at which an open dispute raises an alert, and operators may resolve it."""
-    claim_second_name_above_minor: NonNegativeInt = 100_000
-    """
-    Initial amount, in minor units, above which a clawback needs a second operator. Ignored once
-    [operator logins are enforced](../finance/approvals.md#operators).
-    """
 
     argon2_memory_kib: PositiveInt = 19_456
     """Memory per password check. Changed Argon2 settings apply at each seller's next correct password."""

@@ -60,10 +60,6 @@ def pytest_cmdline_main(config: pytest.Config) -> Any:
     return (yield)
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "typed_names: run commands before operator logins are enforced")
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     longest_first(items, config.option.suite)
     # All that was imported and collected stays to the end; the garbage collector need not look at it again.

@@ -18,7 +18,7 @@ from accounting.errors import CommandFailed, unknown
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.keys.vault import open_vault
-from infra.postgres.deployment import Gate, are_logins_enforced, is_production
+from infra.postgres.deployment import Gate, is_production
 from infra.postgres.rollup_horizon import foreign_ledger_problem
 from infra.settings import Settings
 from ledger.ids import SellerId, ShopId
@@ -125,16 +125,14 @@ class Context:
         """
         return None if self.session.request is None else self.session.request.effect
 
-    def first_approver(self, drafted_by: str) -> str | None:
+    @property
+    def first_approver(self) -> str | None:
         """
-        Return who agrees to the draft that a `SecondCall` command has stored; None if nobody does any more.
+        Who agrees to the draft that a `SecondCall` command has stored; None if nobody does any more.
 
-        It is the author of the open proposal. Only until operators are identified by login, when there are no
-        proposals, is it the name on the draft.
+        It is the author of the open proposal, and never the name on the draft.
         """
-        if self.session.request is not None:
-            return self.session.request.first_approver
-        return None if are_logins_enforced(self.connection) else drafted_by
+        return None if self.session.request is None else self.session.request.first_approver
 
     def record(self, action: ActionKind, subject: str, details: Mapping[str, object] | None = None) -> None:
         """Log an action with its operators and reason; `details` must hold no secret."""
@@ -190,14 +188,10 @@ class Context:
         """
         Count minor units by seller against an approval limit; describe the action if it exceeds the limit.
 
-        Each seller's daily total stays locked until the transaction ends, and a refusal rolls it back. Until
-        operators are identified by login, the limit is the caller's own setting.
+        Each seller's daily total stays locked until the transaction ends, and a refusal rolls it back.
         """
         amount_minor = sum(parts.values())
         what = _LIMITED_ACTIONS[kind]
-        if not are_logins_enforced(self.connection):
-            limit_minor = self.settings.claim_second_name_above_minor
-            return f"{what} above {money(limit_minor, currency)}" if amount_minor > limit_minor else None
         limit = find_bound(self.connection, kind, currency)
         if amount_minor > limit.amount_minor:
             return f"{what} above {money(limit.amount_minor, currency)}"

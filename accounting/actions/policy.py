@@ -33,6 +33,7 @@ class Approval(StrEnum):
     ONE = "one"
     TWO = "two"
     TWO_IN_PRODUCTION = "two in production"
+    """For settings only, so that one operator can set up a trial. What lets money move needs `TWO`."""
     TWO_ABOVE_LIMIT = "two above its limit"
     STOP = "one, at once"
     """The command only stops or restricts, and works without the `approvals` process."""
@@ -82,12 +83,7 @@ class Policy:
     """The command's name as first released. Stored proposals refer to it, so it never changes."""
     approval: Approval
     what: str = ""
-    """
-    The action as error messages name it: "closing a shop" in "closing a shop needs two operators".
-
-    Setting it gives the command the option `--second-operator`. Until operators are identified by login, only
-    commands with that option are under dual control.
-    """
+    """The action as a refusal names it: "closing a shop" in "closing a shop needs two operators"."""
     _: KW_ONLY
     area: Area = Area.MONEY
     uses: Resource = Resource.DATABASE
@@ -99,7 +95,7 @@ class Policy:
 
     @property
     def is_queued(self) -> bool:
-        """Whether the `approvals` process executes the command once operators are identified by login."""
+        """Whether the `approvals` process executes the command."""
         return self.approval not in {Approval.STOP, Approval.SECOND, Approval.OWNER, Approval.BROKER}
 
     def may_request(self, roles: Collection[str]) -> bool:

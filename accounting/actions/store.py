@@ -142,8 +142,8 @@ def is_agreed_sql(command: str, **about: str) -> str:
     `command` is SQL for the maker's command name, and `about` for the value of each identifying option.
     """
     same = " AND ".join(f"agreed.content ->> '{option}' = {value}" for option, value in about.items())
-    return f"""(NOT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL) OR EXISTS (
+    return f"""EXISTS (
         SELECT FROM proposals AS agreed
         JOIN operators AS author ON (author.name, author.login) = (agreed.proposed_by, agreed.proposed_login)
         WHERE agreed.state IN ('proposed', 'approved') AND agreed.expires_at > statement_timestamp()
-          AND author.removed_at IS NULL AND agreed.command = {command} AND {same}))"""
+          AND author.removed_at IS NULL AND agreed.command = {command} AND {same})"""

@@ -7,7 +7,6 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.actions.approval_limits_store import insert_default_bounds
 from accounting.actions.store import Action, call, find_session_login, record_actions
 from accounting.journal.safeguard_log import MIGRATED, has_changed_safeguards
 from infra.postgres import deployment
@@ -106,14 +105,16 @@ def remove_operator(connection: Connection, name: str, *, why: str) -> bool:
     return bool(call(connection, text("SELECT remove_operator(:name, :why)"), {"name": name, "why": why}))
 
 
-def enforce_logins(connection: Connection, *, production: bool, alone: bool, bound_minor: int) -> None:
-    """
-    Identify operators by database login from now on; the first call sets default approval limits.
-
-    `bound_minor` is that default, for every kind of action and currency.
-    """
-    if deployment.enforce_logins(connection, production=production, alone=alone):
-        insert_default_bounds(connection, bound_minor)
+def has_any_approval(connection: Connection) -> bool:
+    """Return whether one operator has ever approved another's proposal."""
+    return bool(
+        connection.scalar(
+            text("""
+                SELECT EXISTS (SELECT FROM proposals
+                               WHERE state IN ('approved', 'done') AND decided_login IS NOT NULL)
+            """)
+        )
+    )
 
 
 def record_set_up(connection: Connection) -> None:
@@ -138,7 +139,7 @@ def find_weak_points(connection: Connection) -> list[str]:
     rows = connection.execute(
         text("""
             SELECT 'dual control is off: one operator works alone' AS said FROM deployment
-            WHERE one_operator AND proven_since IS NOT NULL
+            WHERE one_operator
             UNION ALL
             SELECT subject || ' was registered by ' || database_login || ' alone, at '
                        || date_trunc('second', acted_at)

@@ -125,7 +125,7 @@ class Operator:
     def login(self) -> Login:
         """This session's database login, and the operator that it is registered to."""
         with self._connect() as connection:
-            return store.find_login(connection) or Login("", is_enforced=False, name=None, roles=frozenset())
+            return store.find_login(connection) or Login("", name=None, roles=frozenset())
 
     @property
     def is_production(self) -> bool:
@@ -133,13 +133,9 @@ class Operator:
         with self._connect() as connection:
             return is_production(connection)
 
-    def is_identified(self, command: BaseCommand) -> bool:
-        """Whether the database login identifies the operator for this command, rather than a typed name."""
-        return command.policy.approval is not Approval.OWNER and self.login.is_enforced
-
     def resources(self, command: BaseCommand) -> Resource:
         """Return the resources that this process needs to submit the command."""
-        if self.is_identified(command) and command.policy.is_queued:
+        if command.policy.is_queued:
             uses_vault = command.files and self.has_encryption_key
             return Resource.DATABASE | (Resource.VAULT if uses_vault else Resource.NOTHING)
         return command.policy.uses
@@ -154,16 +150,16 @@ class Operator:
     ) -> Result | int:
         """Run a command and return its result, or queue it for `approvals` and return its request number.
 
-        `name` and `approver` are used only while operators are not yet identified by their database logins.
-        `as_json` selects the format in which the `approvals` process stores the output.
+        `name` must be the login's operator. Only the owner, who is no operator, gives `name` and `approver`
+        on trust. `as_json` selects the format in which the `approvals` process stores the output.
         """
-        is_identified = self.is_identified(command)
         policy = command.policy
-        if is_identified:
+        if policy.approval is Approval.OWNER:
+            name = name or os.environ.get("USER") or getpass.getuser()
+            require_distinct(name, approver)
+        else:
             name = self.own_name(name)
             approver = None
-        name = name or os.environ.get("USER") or getpass.getuser()
-        require_distinct(name, approver)
         session = CommandSession(
             engine=self._engine,
             settings=self.settings,
@@ -179,10 +175,10 @@ class Operator:
                 if result is not None:
                     self._report_stop()
                     return result
-            if is_identified and policy.is_queued:
+            if policy.is_queued:
                 return self._queue(command, as_json=as_json)
             command.prepare(session)
-            result = command.run(session, rule=Rule.AS_REQUIRED if policy.what else None)
+            result = command.run(session, rule=Rule.AS_REQUIRED)
             if policy.approval is Approval.STOP:
                 self._report_stop()
             return result
@@ -207,7 +203,7 @@ class Operator:
     def own_name(self, given: str | None) -> str:
         """Return the name of the login's operator; refuse a `given` name that is somebody else's."""
         login = self.login
-        if given is not None and login.is_enforced and not is_same_person(given, login.name or ""):
+        if given is not None and not is_same_person(given, login.name or ""):
             raise BadUsage(
                 f"--operator is {given}, but the database login {login.login} belongs to"
                 f" {login.name or 'no operator'}: omit --operator, or use your own login"

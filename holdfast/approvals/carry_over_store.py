@@ -79,12 +79,12 @@ def carry_over_first_approvals(connection: Connection, *, seconds: int) -> None:
 
 
 def _find_drafts(connection: Connection) -> Iterator[Row[Any]]:
-    """Yield the drafts with their authors' logins, the latest first; none until logins are enforced."""
+    """Yield the drafts with their authors' logins, the latest first."""
     yield from connection.execute(
         text(f"""
             SELECT draft.*, draft.proposed_at < proven_since AS is_before_logins, o.name, o.login
             FROM ({_DRAFTS}) AS draft
-            JOIN deployment ON proven_since IS NOT NULL
+            CROSS JOIN deployment
             LEFT JOIN operators AS o
                 ON o.removed_at IS NULL AND {is_same_person("o.name", "draft.proposed_by")}
             ORDER BY draft.proposed_at DESC

@@ -30,10 +30,9 @@ _COLUMNS: Final = """
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """The session's login and its operator; `is_enforced` if operators are identified by their logins."""
+    """The session's login and its operator; `name` is None if it is no operator's."""
 
     login: str
-    is_enforced: bool
     name: str | None
     roles: frozenset[str]
 
@@ -89,13 +88,11 @@ def find_login(connection: Connection) -> Login | None:
         return None
     row = connection.execute(
         text("""
-            SELECT session_user AS login,
-                   (SELECT proven_since IS NOT NULL FROM deployment) AS is_enforced,
-                   name, coalesce(roles, '{}') AS roles
+            SELECT session_user AS login, name, coalesce(roles, '{}') AS roles
             FROM (SELECT) AS one LEFT JOIN operators ON login = session_user AND removed_at IS NULL
         """)
     ).one()
-    return Login(row.login, bool(row.is_enforced), row.name, frozenset(row.roles))
+    return Login(row.login, row.name, frozenset(row.roles))
 
 
 def find_rules(connection: Connection) -> Rules:

@@ -141,10 +141,7 @@ SecondOperatorOption = Annotated[
     str | None,
     typer.Option(
         "--second-operator",
-        help=(
-            "The approver, if one is needed. Once operators have their own logins, only `recover resume`"
-            " uses it; other commands need `proposal approve`."
-        ),
+        help="The name of the operator who agrees, if one is needed.",
         callback=optional_name,
     ),
 ]

@@ -43,8 +43,8 @@ OperatorOption = Annotated[
     typer.Option(
         "--operator",
         "--by",
-        help="Your operator name, for the action log.",
-        show_default="$USER",
+        help="Your name; refused unless it is that of your database login. The owner's commands only log it.",
+        show_default=False,
         callback=optional_name,
     ),
 ]
@@ -65,7 +65,9 @@ def add_command(app: typer.Typer, word: str, declared: CustomCommand) -> None:
             elif plain is RawFile:
                 values[name] = read_raw_file(value, kind.file_limit)
         command = kind(**values)
-        return (runner or run)(command, operator=operator, second_operator=second_operator, json=json)
+        if runner is not None:
+            return runner(command, operator=operator, json=json)
+        return run(command, operator=operator, second_operator=second_operator, json=json)
 
     fields = sorted(kind.model_fields.items(), key=lambda item: item[0] == "why")
     headings = {name: heading for heading, names in declared.headings.items() for name in names}
@@ -76,7 +78,7 @@ def add_command(app: typer.Typer, word: str, declared: CustomCommand) -> None:
         if field.metadata or runner is None
     ]
     parameters.append(_keyword("operator", OperatorOption, None))
-    if kind.policy.what:
+    if kind.policy.approval is Approval.OWNER and kind.policy.what:
         parameters.append(_keyword("second_operator", SecondOperatorOption, None))
     parameters.append(_keyword("json", JsonOption, False))
     invoke.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
@@ -91,11 +93,6 @@ def run(
     """Submit a command, print its outcome, and return the exit code."""
     require_distinct(operator, second_operator)
     with submitting(command) as me:
-        if second_operator is not None and me.is_identified(command):
-            print_error(
-                "warning: --second-operator is ignored; where approval is needed, another operator gives it"
-                " with `holdfast proposal approve`"
-            )
         confirm_bare_amounts(me, command)
         if not json:
             confirm_warnings(me, command)
@@ -129,7 +126,6 @@ def submitting(command: BaseCommand) -> Iterator[Operator]:
             Environment(command.policy.uses)
             raise
         me.settings = Environment(resources).settings
-        _hint_if_unregistered(me, command)
         yield me
 
 
@@ -166,17 +162,6 @@ def print_outcome(me: Operator, number: int, *, as_json: bool) -> int:
     if found.complained:
         print_error(found.complained)
     return found.exit_code or 0
-
-
-def _hint_if_unregistered(me: Operator, command: BaseCommand) -> None:
-    """Print a hint if the login is not a registered operator; only on a terminal, not for scripts."""
-    if command.policy.approval is Approval.OWNER or sys.stderr is None or not sys.stderr.isatty():
-        return
-    if me.login.login and me.login.name is None and not me.login.is_enforced:
-        print_error(
-            f"the database login {me.login.login} is not registered as an operator: run `holdfast"
-            " operator add` before `holdfast migrate --finalize`, which rejects unregistered logins"
-        )
 
 
 def _keyword(name: str, annotation: object, default: object) -> inspect.Parameter:

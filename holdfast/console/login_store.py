@@ -21,8 +21,6 @@ class SessionLogin:
     is_owner: bool
     is_worker: bool
     is_production: bool
-    # Operators are identified by their logins, so dual control can be relied on.
-    is_enforced: bool
 
 
 def read_session_login(connection: Connection) -> SessionLogin:
@@ -37,7 +35,7 @@ def read_session_login(connection: Connection) -> SessionLogin:
                     WHERE oid = CAST('operators' AS regclass)) AS is_owner,
                    EXISTS (SELECT FROM pg_roles AS r WHERE r.rolname = ANY(CAST(:workers AS name[]))
                            AND pg_has_role(me.oid, r.oid, 'MEMBER')) AS is_worker,
-                   coalesce(d.production, false) AS is_production, d.proven_since IS NOT NULL AS is_enforced
+                   coalesce(d.production, false) AS is_production
             FROM pg_roles AS me
             LEFT JOIN operators AS o ON o.login = me.rolname AND o.removed_at IS NULL
             LEFT JOIN deployment AS d ON true

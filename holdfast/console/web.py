@@ -86,7 +86,7 @@ _VISIT: Final[ContextVar[Visit | None]] = ContextVar("visit")
 def _may_use(form: FormReference) -> bool:
     """Whether the operator may submit this form."""
     visit = _VISIT.get()
-    if visit is None or not visit.operator.is_enforced:
+    if visit is None:
         return False
     return find_form(form).kind.policy.may_request(visit.operator.roles)
 
@@ -228,13 +228,6 @@ class Visit(Call):
         operator = Operator(self.session.engine, self.console.settings)
         operator.has_encryption_key = False
         return operator
-
-    def require_enforced_logins(self) -> None:
-        """Refuse changes until operators are identified by database login; dual control depends on that."""
-        if not self.operator.is_enforced:
-            raise PageError(
-                "The console is read-only until `holdfast migrate --finalize`.", HTTPStatus.CONFLICT
-            )
 
     def take_notice(self) -> str:
         notice = self.session.notice

@@ -1,6 +1,5 @@
 """Check operators' logins, and that their requests are processed."""
 
-import os
 from collections.abc import Iterator
 from typing import Final
 
@@ -9,16 +8,14 @@ from sqlalchemy import Connection
 from accounting.operators.store import find_operators, is_owner
 from holdfast.doctor.diagnosis import Diagnosis
 from holdfast.monitoring import health
-from infra.postgres.deployment import are_logins_enforced, is_production
+from infra.postgres.deployment import is_production
 
 _REGISTER: Final = "register each with `holdfast operator add NAME --login LOGIN --role ROLE`"
-_IGNORED: Final = "HOLDFAST_CLAIM_SECOND_NAME_ABOVE_MINOR"
 _FEW: Final = 5
 
 
 def check_operators(connection: Connection) -> Iterator[Diagnosis]:
     """Report unregistered logins, the owner as an operator, void approvals and unprocessed requests."""
-    are_enforced = are_logins_enforced(connection)
     # The owner acts in `migrate` and `recover`, and must not be an operator in production.
     strangers = [
         login for login in health.find_unregistered_logins(connection) if not is_owner(connection, login)
@@ -33,17 +30,8 @@ def check_operators(connection: Connection) -> Iterator[Diagnosis]:
     if strangers:
         detail = f"database logins that have acted but are not operators: {', '.join(strangers[:_FEW])}"
         yield Diagnosis("operators", True, detail, _REGISTER)
-    elif are_enforced:
+    else:
         yield Diagnosis("operators", True, "operators are identified by their database logins")
-    if not are_enforced:
-        return
-    if os.environ.get(_IGNORED):
-        yield Diagnosis(
-            "bounds",
-            True,
-            f"{_IGNORED} is ignored",
-            "unset it; `holdfast limit list` shows the limits in force",
-        )
     yield from _stale_approvals(connection)
     waiting = health.count_overdue_requests(connection)
     if waiting:

@@ -13,6 +13,7 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -39,7 +40,6 @@ from holdfast.sandbox.env_files import programs, without_generated, write_env_fi
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.logins import OPERATOR, SECOND_OPERATOR, BrokerLogins, DatabaseLogins
 from holdfast.sandbox.operators import (
-    are_authenticated,
     has_key,
     needs_finalizing,
     prepare_for_operators,
@@ -450,10 +450,15 @@ class Installation:
             additions["relay"][API_CHECK_VARIABLE] = self._caller.get(API_CHECK_VARIABLE, own_api)
         self._write_env_dir(shared, additions)
         plan = Plan(commands, counts, stop_seconds(self._caller), additions)
+        if not self._bank_is_known:
+            # Registering the bank needs the `approvals` process, and its earlier events would be rejected.
+            others = {name: 0 if name in self._bank.commands() else count for name, count in counts.items()}
+            without_bank = replace(plan, counts=others)
+            self._supervise(without_bank, shared)
+            wait_until_ready(without_bank, self.folders)
+            self._register_bank()
         self._supervise(plan, shared)
         wait_until_ready(plan, self.folders)
-        if not self._bank_is_known:
-            self._register_bank()
 
     def _choose_ports(self) -> None:
         state, crashes = process_states(self.folders).get(f"{BANK_PROCESS}.1", (None, 0))
@@ -472,9 +477,6 @@ class Installation:
             self._finalize_old_database(owner_url)
         self.run_command("migrate", as_owner=True)
         self._admit_database_logins()
-        if not are_authenticated(owner_url, self.schema):
-            self._register_bank()
-        # Once operators are authenticated, only the `approvals` process can do this.
         self._bank_is_known = has_key(owner_url, self.schema, BANK_ID, self._bank.public_key())
         self._register_operators(owner_url)
 

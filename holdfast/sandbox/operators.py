@@ -1,4 +1,4 @@
-"""Two operators with all roles, so that `holdfast up` authenticates operators from the start."""
+"""The two operators of `holdfast up`, with all roles."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -7,15 +7,15 @@ from typing import Final
 from sqlalchemy import Connection, create_engine, text
 from sqlalchemy.exc import OperationalError
 
+from accounting.actions.approval_limits_store import insert_default_bounds
 from accounting.operators.store import (
     count_operators,
     end_operator,
-    enforce_logins,
     find_operators,
     insert_operator,
     record_set_up,
 )
-from infra.postgres.deployment import are_logins_enforced
+from infra.postgres.deployment import enforce_logins, is_production
 from infra.postgres.revisions import admits_code_before, head_revision
 from infra.postgres.roles import NotGranted, grant_roles
 from infra.postgres.session import connection_arguments, prepare_sessions, time_limits
@@ -23,15 +23,9 @@ from infra.settings import PUBLIC_SCHEMA, read_schema
 lazy from infra.postgres.migrate import migrate
 
 _ALL_ROLES: Final = ("admin", "finance", "support")
-# The limit, in any currency, up to which one operator may act alone.
+# The limit, in any currency, up to which one operator may act alone, so that a shop's tests can claw back.
 _LIMIT_MINOR: Final = 100_000
 _TIMEOUT_MS: Final = 10_000
-
-
-def are_authenticated(database_url: str, schema: str) -> bool:
-    """Whether this database already authenticates operators by their logins."""
-    with _transaction(database_url, schema) as connection:
-        return are_logins_enforced(connection)
 
 
 def needs_finalizing(database_url: str, schema: str) -> bool:
@@ -68,7 +62,7 @@ def has_key(database_url: str, schema: str, bank_id: str, public_key: str) -> bo
 def register_operators(
     owner_url: str, operators: Sequence[tuple[str, str]], schema: str | None = None
 ) -> None:
-    """Register operators, each a name and a login URL, and enable authentication by login.
+    """Register operators, each a name and a login URL, and give them an approval limit.
 
     The login that was registered for creating the database is removed unless it is one of them.
     """
@@ -82,7 +76,10 @@ def register_operators(
         maker = login_of(owner_url)
         if maker in standing and maker not in logins.values() and count_operators(connection) > len(logins):
             end_operator(connection, maker, by="make up")
-        enforce_logins(connection, production=False, alone=False, bound_minor=_LIMIT_MINOR)
+        # For an older release's database, which could not be finalized with a single operator otherwise.
+        enforce_logins(connection, production=False)
+        if not is_production(connection):
+            insert_default_bounds(connection, _LIMIT_MINOR)
         record_set_up(connection)
     _grant(owner_url, schema)
 

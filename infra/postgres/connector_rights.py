@@ -3,23 +3,26 @@
 from typing import Final
 
 # The connector has full access to its own schema; operators read it, and decide about files.
-DECIDED_ABOUT_FILES: Final = (
-    "GRANT UPDATE (state, reads_anyway) ON connector.received_files TO {role}",
-    "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {role}",
-    "GRANT UPDATE (checked_through_seq, renews_day) ON connector.payment_files TO {role}",
-    "GRANT UPDATE (state, reason, is_cancelled, changed_at) ON connector.transfers TO {role}",
-    "GRANT INSERT (message_id, end_to_end_ids, statement_line) ON connector.payment_decisions TO {role}",
-    "GRANT UPDATE (reviewed_at) ON connector.payee_mismatches TO {role}",
-    "GRANT INSERT (forgotten_id, lost_until, proof, listed) ON connector.loss_checks TO {role}",
+_DECIDED_ABOUT_FILES: Final = (
+    "GRANT UPDATE (state, reads_anyway) ON connector.received_files TO {approvals}",
+    "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {approvals}",
+    "GRANT UPDATE (checked_through_seq, renews_day) ON connector.payment_files TO {approvals}",
+    "GRANT UPDATE (state, reason, is_cancelled, changed_at) ON connector.transfers TO {approvals}",
+    "GRANT INSERT (message_id, end_to_end_ids, statement_line) ON connector.payment_decisions TO {approvals}",
+    "GRANT UPDATE (reviewed_at) ON connector.payee_mismatches TO {approvals}",
+    "GRANT INSERT (forgotten_id, lost_until, proof, listed) ON connector.loss_checks TO {approvals}",
     # A request only: whoever could write an answer could give an operator a forged payment file.
     (
         "GRANT INSERT (reply_key, operator, message_id, requested_at, epoch) ON connector.file_requests"
-        " TO {role}"
+        " TO {approvals}"
     ),
-    "GRANT INSERT (sha256, file, terms_digest, sealed) ON connector.added_files TO {role}",
+    "GRANT INSERT (sha256, file, terms_digest, sealed) ON connector.added_files TO {approvals}",
     # A request only: whoever could write an answer could show an approver a false preview.
-    "GRANT INSERT (request_key, name, sealed, added_at, reply_key, asked_at) ON connector.previews TO {role}",
-    "GRANT INSERT (reply_key, statement_line, asked_at) ON connector.payer_requests TO {role}",
+    (
+        "GRANT INSERT (request_key, name, sealed, added_at, reply_key, asked_at) ON connector.previews"
+        " TO {approvals}"
+    ),
+    "GRANT INSERT (reply_key, statement_line, asked_at) ON connector.payer_requests TO {approvals}",
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {
@@ -71,7 +74,7 @@ CONNECTOR: Final = (
     "GRANT SELECT (statement_line) ON connector.payment_decisions, connector.lines TO {bank_events}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
     "GRANT SELECT (end_to_end_id, state, is_cancelled) ON connector.transfers TO {payout}",
-    *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
+    *_DECIDED_ABOUT_FILES,
     *(f"GRANT SELECT ({names}) ON connector.{table} TO {{viewer}}" for table, names in _FOR_VIEWERS.items()),
     *(
         f"GRANT SELECT ({names}) ON connector.{table} TO {{relay}}, {{viewer}}"

@@ -66,14 +66,9 @@ def find_day_length(connection: Connection) -> int | None:
     return connection.execute(text("SELECT protection_day_seconds FROM deployment")).scalar_one_or_none()
 
 
-def begin_production(connection: Connection) -> None:
-    """Mark a new database as production: operators are identified by login, and settings need approval."""
-    connection.execute(text("UPDATE deployment SET production = true, proven_since = clock_timestamp()"))
-
-
-def enforce_logins(connection: Connection, *, production: bool, alone: bool) -> bool:
+def enforce_logins(connection: Connection, *, production: bool) -> None:
     """
-    Identify operators only by their logins from now on; False if that was already so.
+    Record since when operators are identified by their logins, unless that is known; the audit begins there.
 
     Dual control for settings can be switched on here, never off.
     """
@@ -81,14 +76,9 @@ def enforce_logins(connection: Connection, *, production: bool, alone: bool) -> 
         text("UPDATE deployment SET production = :production WHERE production IS DISTINCT FROM true"),
         {"production": production},
     )
-    proven_now = connection.execute(
-        text("""
-            UPDATE deployment SET proven_since = clock_timestamp(), one_operator = :alone
-            WHERE proven_since IS NULL
-        """),
-        {"alone": alone},
-    ).rowcount
-    return bool(proven_now)
+    connection.execute(
+        text("UPDATE deployment SET proven_since = clock_timestamp() WHERE proven_since IS NULL")
+    )
 
 
 def guard_terms(connection: Connection, *, production: bool) -> bool:
@@ -107,7 +97,7 @@ def is_production(connection: Connection) -> bool:
 
 
 def are_logins_enforced(connection: Connection) -> bool:
-    """Tell whether operators are identified by their database logins."""
+    """False in a database of release 0.13.0 or older that took typed names, until it is migrated."""
     return bool(
         connection.execute(
             text("SELECT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL)")
@@ -150,6 +140,11 @@ def find_disputes_direct_since(connection: Connection) -> datetime | None:
 def is_single_operator_mode(connection: Connection) -> bool:
     """Whether one operator works without dual control."""
     return bool(connection.execute(text("SELECT one_operator FROM deployment")).scalar_one_or_none())
+
+
+def begin_single_operator_mode(connection: Connection) -> None:
+    """Let the only operator work without approvals."""
+    connection.execute(text("UPDATE deployment SET one_operator = true"))
 
 
 def end_single_operator_mode(connection: Connection) -> None:

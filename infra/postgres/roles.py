@@ -11,7 +11,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from infra.postgres.connector_rights import CONNECTOR, DECIDED_ABOUT_FILES
+from infra.postgres.connector_rights import CONNECTOR
 from infra.postgres.definers import LOOK_AT_TEMPORARY_TABLES_LAST, TAKE_FROM_EVERYBODY
 from infra.postgres.deployment import refuses_older_code
 from infra.postgres.least_rights import NARROWED, Columns, guard_statements
@@ -171,9 +171,6 @@ _WRITTEN_FOR_OPERATORS: Final = {
     "safeguard_changes": "ri",
     "forgotten": "ru",
     **dict.fromkeys(("webhook_endpoints", "webhook_secrets", "webhook_states", "webhook_deliveries"), "riud"),
-}
-# Tables about operators themselves, which an operator's login could never write.
-WRITTEN_ABOUT_OPERATORS: Final = {
     "deployment": "ru",
     "operators": "riu",
     "proposals": "ru",
@@ -458,7 +455,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **dict.fromkeys(("transfer_verdicts", "open_data_losses", "unproven_losses"), "r"),
     },
     # Executes operators' proposals.
-    "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS, **WRITTEN_ABOUT_OPERATORS},
+    "approvals": {**_EVERYTHING_READ, **_KEYS, **_WRITTEN_FOR_OPERATORS},
     # The `holdfast` command, except `migrate`, `recover` and `retention`, which need the owner. It writes
     # only through functions.
     "operator": {name: "r" for name in (*_EVERYTHING_READ, *_KEYS) if name != "webhook_secrets"},
@@ -669,25 +666,8 @@ def grant_statements(schema: str, *, new_writes: Collection[tuple[str, str, str]
         f"GRANT EXECUTE ON FUNCTION {', '.join(_FUNCTIONS_OF_OPERATORS)} TO {names['operator']}",
         f"GRANT EXECUTE ON FUNCTION {', '.join(_FUNCTIONS_OF_RELAY)} TO {names['relay']}",
         *(statement.format(**names) for statement in CONNECTOR),
-        _until_proven(names["operator"]),
     ]
     return [translate(statement, schema) for statement in statements]
-
-
-def _until_proven(role: str) -> str:
-    """Return SQL that lets operators write directly while their names are still self-declared."""
-    # They can already read its other columns, and the whole table would add `sealed` and `fingerprint`.
-    written = {**_WRITTEN_FOR_OPERATORS, "password_attempts": "u"}
-    grants = "; ".join(
-        f"GRANT {', '.join(LETTERS[letter] for letter in letters)} ON {table} TO {role}"
-        for table, letters in written.items()
-    )
-    grants += "".join(f"; {statement.format(role=role)}" for statement in DECIDED_ABOUT_FILES)
-    grants += f"; GRANT SELECT ON connector.previews, connector.payer_requests TO {role}"
-    return (
-        "DO $$ BEGIN IF NOT EXISTS (SELECT FROM deployment WHERE proven_since IS NOT NULL) THEN"
-        f" {grants}; END IF; END $$"
-    )
 
 
 def _granted(letter: str, columns: Columns | None) -> str:

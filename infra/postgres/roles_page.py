@@ -2,7 +2,7 @@
 
 from infra.postgres.connector_rights import ABOUT_CONNECTOR
 from infra.postgres.least_rights import KINDS
-from infra.postgres.roles import GRANTS, WRITTEN_ABOUT_OPERATORS, rights_of, role_name
+from infra.postgres.roles import GRANTS, rights_of, role_name
 from infra.settings import PUBLIC_SCHEMA
 
 
@@ -25,13 +25,7 @@ def roles_page() -> str:
             " and `chain_heads`, the owner included, and nobody changes the terms of a hold."
         ),
         "",
-        (
-            "`holdfast_operator` writes through functions that check the caller's login. Until `holdfast"
-            " migrate --finalize` turns on operator authentication, it may write the same tables as"
-            " `holdfast_approvals`, except those about operators themselves:"
-            + ", ".join(f"`{name}`" for name in WRITTEN_ABOUT_OPERATORS)
-            + "."
-        ),
+        "`holdfast_operator` writes only through functions that check the caller's login.",
         "",
         f"| table | {' | '.join(f'`{_role(process)}`' for process in GRANTS)} |",
         f"| --- |{' --- |' * len(GRANTS)}",

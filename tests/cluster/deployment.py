@@ -15,7 +15,6 @@ import pika.exceptions
 import psycopg
 
 from holdfast.launcher.catalogue import PROCESSES
-from holdfast.sandbox.operators import register_operators
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ, RabbitMQCluster
 from infra.postgres.roles import role_name
 from infra.rabbitmq.connection import BrokerConnection
@@ -25,6 +24,7 @@ from tests.cluster.patroni import PatroniCluster
 from tests.workflow_support import broker_nodes
 from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.operator_shell import LOGINS_VARIABLE
 from tests.workflow_support.system import Process, System, Terminal, forked_command
 
 DATABASE = "holdfast"
@@ -98,14 +98,14 @@ class Deployment:
         self.copies: list[list[Process]] = []
         self.scale_up_to(COPIES)
 
-    def register_operators(self) -> list[Terminal]:
-        """Return the terminals of two operators; from now on the `approvals` pool executes their commands."""
-        urls = {name: self._create_login(name, "operator") for name in ("ada", "ben")}
-        register_operators(self.database.url(DATABASE), list(urls.items()))
-        management = {"HOLDFAST_BROKER_MANAGEMENT_URL": self.broker.nodes[0].management_url}
-        return [
-            Terminal(self._environment | management | {"HOLDFAST_DATABASE_URL": url}) for url in urls.values()
-        ]
+    def open_terminals(self) -> list[Terminal]:
+        """Return the terminals of two operators, whose commands only the `approvals` pool executes."""
+        environment = self._environment | {
+            "HOLDFAST_BROKER_MANAGEMENT_URL": self.broker.nodes[0].management_url
+        }
+        del environment[LOGINS_VARIABLE]
+        urls = self.system.operators.urls
+        return [Terminal(environment | {"HOLDFAST_DATABASE_URL": urls[name]}) for name in ("ada", "ben")]
 
     def scale_up_to(self, count: int) -> None:
         """

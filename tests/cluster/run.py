@@ -83,7 +83,7 @@ class _Run:
             most_days=_PROTECTION_DAYS,
         )
         self._drivers = [self._steady, self._mixed]
-        self._ada, self._ben = deployment.register_operators()
+        self._ada, self._ben = deployment.open_terminals()
         self._faults = Faults(deployment, self._steady.waits)
         self._processors = Processors()
         self._pauses: dict[str, dict[Step, float]] = {}

@@ -29,6 +29,7 @@ from tests.crash.bank_at_edge import ExternalBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.child_processes import TIMEOUT_SECONDS, Child, start_process, wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
+from tests.workflow_support.operator_shell import OperatorLogins
 from tests.workflow_support.outsider import Amqp, Ed25519Key, Message, Shop, fresh, now, order_data, signed
 from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.schemas import schema_variable
@@ -104,6 +105,7 @@ class Site:
         self._child: Child | None = None
         self._starting_again = ThreadPoolExecutor(1, "start-again")
         self.shop = self._set_up()
+        self._operators = OperatorLogins(database_url)
         self._bank_line = Amqp(broker_url)
         self._funded_sellers = (f"rich-{number}" for number in range(FUNDED_SELLERS))
 
@@ -145,6 +147,7 @@ class Site:
         self._starting_again.shutdown()
         self.shop.close()
         self._bank_line.close()
+        self._operators.close()
 
     # The process.
 
@@ -221,7 +224,7 @@ class Site:
 
     def run(self, *arguments: str) -> None:
         """Run an operator's command, which must succeed."""
-        terminal = Terminal(self.environment | {"USER": "ada"})
+        terminal = Terminal(self.environment | self._operators.variables)
         try:
             exit_code, output = terminal.run(arguments)
         finally:

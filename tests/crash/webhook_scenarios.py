@@ -4,7 +4,7 @@ from contextlib import closing
 
 from holdfast.launcher.catalogue import PROCESSES
 from tests.crash.crash_sites import Begin, Site
-from tests.workflow_support.child_processes import start_process, wait_until
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, order_data
 from tests.workflow_support.webhook_receiver import Receiver
 
@@ -30,7 +30,7 @@ def a_shop_gets_webhooks(site: Site, begin: Begin) -> None:
         secret_file = site.folder / "webhook.secret"
         secret_file.write_text(receiver.secret)
         webhook = ("shop", "webhook")
-        _holdfast(site, *webhook, "set", site.shop.id, "--url", receiver.url, "--secret-file", secret_file)
+        site.run(*webhook, "set", site.shop.id, "--url", receiver.url, "--secret-file", str(secret_file))
         begin([PROCESSES["webhooks"].module])
         wait_until(
             lambda: (
@@ -43,13 +43,7 @@ def a_shop_gets_webhooks(site: Site, begin: Begin) -> None:
         )
         assert all(request.event is not None for request in receiver.requests), "every signature is valid"
         assert len({request.body for request in receiver.requests}) == len(receiver.accepted_ids)
-        _holdfast(site, *webhook, "remove", site.shop.id)
+        site.run(*webhook, "remove", site.shop.id)
     # The site's final check expects its shop to read every event from the queue.
-    _holdfast(site, "events", "replay", "--shop", site.shop.id, "--since", "2000-01-01")
-    _holdfast(site, "audit")
-
-
-def _holdfast(site: Site, *arguments: object) -> None:
-    log = site.folder / f"{fresh('command')}.log"
-    exit_code = start_process(["holdfast", *map(str, arguments)], site.environment, log).wait()
-    assert exit_code == 0, log.read_text()
+    site.run("events", "replay", "--shop", site.shop.id, "--since", "2000-01-01")
+    site.run("audit")

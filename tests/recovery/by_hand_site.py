@@ -5,10 +5,10 @@ import secrets
 import shutil
 from contextlib import closing
 from types import SimpleNamespace
+from urllib.parse import urlsplit
 
 import pytest
 
-from holdfast.sandbox.operators import register_operators
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.roles import role_name
 from tests.console import banking_by_hand as steps
@@ -45,8 +45,8 @@ class Site:
         system = self.system
         system.holdfast("migrate")
         profile = self._write_profile()
-        self._add_process("bank", self._add_login("bank").database_url, HOLDFAST_BANK_PROFILE=str(profile))
-        self._add_process("approvals", self._add_login("approvals").database_url)
+        self._add_process("bank", self._add_login("bank"), HOLDFAST_BANK_PROFILE=str(profile))
+        self._add_process("approvals", self._add_login("approvals"))
         port = choose_ports(self._folder / "console.json", ["http"])["http"]
         self._add_process("console", f"postgresql://{self._place}", HOLDFAST_CONSOLE_PORT=str(port))
         system.start(timeout_s=180)
@@ -57,11 +57,8 @@ class Site:
         self.wait_for_event = self._shop.wait_for_event
         self._enrol("s-1", steps.FIRST_ACCOUNT)
         self._enrol("s-2", steps.SECOND_ACCOUNT)
-        self.ada = self._add_login("operator")
-        self.ben = self._add_login("operator")
-        self.ada.url = self.ben.url = f"http://127.0.0.1:{port}"
-        logins = [("ada", self.ada.database_url), ("ben", self.ben.database_url)]
-        register_operators(self._postgres.url("holdfast"), logins)
+        self.ada = self._operator("ada", port)
+        self.ben = self._operator("ben", port)
         self._postgres.back_up()
 
     def _write_profile(self):
@@ -73,13 +70,22 @@ class Site:
         path.write_text(PROFILE_BY_HAND.replace('id = "haus"', bank) + f"copy_command = {copy_command}\n")
         return path
 
+    def _operator(self, name, console_port):
+        database_url = self.system.operators.urls[name]
+        parts = urlsplit(database_url)
+        return SimpleNamespace(
+            login=parts.username,
+            password=parts.password,
+            database_url=database_url,
+            url=f"http://127.0.0.1:{console_port}",
+        )
+
     def _add_login(self, role):
         login = fresh(f"hf-{role}")
         password = secrets.token_hex(8)
         verifier = cheap_verifier(password)
         sql(self.system, f"CREATE ROLE \"{login}\" LOGIN PASSWORD '{verifier}' IN ROLE {role_name(role)}")
-        database_url = f"postgresql://{login}:{password}@{self._place}"
-        return SimpleNamespace(login=login, password=password, database_url=database_url)
+        return f"postgresql://{login}:{password}@{self._place}"
 
     def _add_process(self, name, database_url, **variables):
         environment = self.system.environment | {"HOLDFAST_DATABASE_URL": database_url} | variables

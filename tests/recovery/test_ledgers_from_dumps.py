@@ -9,6 +9,7 @@ import pytest
 from sqlalchemy import Engine, text
 from sqlalchemy.exc import ProgrammingError
 
+from accounting.actions.context import CommandSession
 from accounting.actions.policy import Resource
 from accounting.audit.run import run_audit
 from accounting.errors import CommandFailed
@@ -16,7 +17,6 @@ from accounting.journal.balances import read_seller_balances
 from accounting.journal.chain import chain_postings, chain_records, read_coverage
 from accounting.journal.postings import roll_up_postings
 from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
-from holdfast.approvals.api import Operator
 from holdfast.cli import app as cli
 from holdfast.doctor.database import check_database
 from holdfast.environment import Environment
@@ -58,8 +58,11 @@ def parts_that_ask_for_a_rebuild(engine: Engine) -> set[str]:
         check_deployment(engine, environment.settings)
     except WrongDeployment as error:
         reports["worker start"] = error
+    resume = ResumePayouts(why="a test")
     try:
-        Operator(engine, environment.settings).submit(ResumePayouts(why="a test"))
+        resume.run(
+            CommandSession(engine, environment.settings, resume.policy, why=resume.why, operator="ada")
+        )
     except CommandFailed as error:
         reports["command"] = error
     return {part for part, report in reports.items() if "recover rebuild-rollup" in str(report)}

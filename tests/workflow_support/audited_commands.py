@@ -43,7 +43,7 @@ _NEWEST = """
            (SELECT coalesce(max(change_id), 0) FROM safeguard_changes)
 """
 _EXECUTED = "SELECT command FROM proposals JOIN operator_actions USING (proposal_id) WHERE action_id > %s"
-# Before operators are identified by login the audit lets these pass, and most tests run at that stage.
+# The audit lets these pass in a database that a fixture has set up without `migrate`.
 _WITHOUT_ACTION = f"""
     SELECT 'no operator action', table_name || '/' || array_to_string(row_key, '/') FROM safeguard_changes
     WHERE change_id > %s AND action_id IS NULL AND NOT {IS_ROUTINE}

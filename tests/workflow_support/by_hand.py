@@ -65,7 +65,7 @@ class BankByHand(Bank):
         return repeating(lambda: self.previewer.answer_next())  # noqa: PLW0108 - a restart replaces it
 
     def add(self, harness, content, name="export"):
-        """Add an upload under two typed names; return the command's result."""
+        """Add an upload as approved by two operators; return the command's result."""
         with self.answering():
             return execute(harness, AddBankFiles(upload=RawFile.of(name, content)), prepares=True)
 

@@ -142,6 +142,7 @@ def _prepare() -> None:
     typer.main.get_command(holdfast.cli.app.build_app())
     for module in ("sqlalchemy.dialects.postgresql.psycopg", "rich.progress"):
         importlib.import_module(module)
+    importlib.import_module("tests.workflow_support.operator_shell").find_policy([])
     # What is there by now stays; looking at it again would copy it into every child.
     gc.freeze()
     gc.set_threshold(shortcuts.ALLOCATIONS_BETWEEN_COLLECTIONS)

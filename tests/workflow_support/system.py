@@ -28,6 +28,7 @@ from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.topology import ORPHANS_QUEUE, QUARANTINE_QUEUE, WORK_QUEUES
 from tests.workflow_support.canaries import plant, record_leaks, seen_in
 from tests.workflow_support.child_processes import Child, start_process, wait_until
+from tests.workflow_support.operator_shell import LOGINS_VARIABLE, OperatorLogins
 from tests.workflow_support.outsider import Ed25519Key, HmacKey, Key, Shop, fresh
 from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.plain_shops import PLAIN
@@ -170,12 +171,13 @@ class System:
         self._folder = folder
         self._owner_url = database_url
         self._logins: list[str] = []
+        self.operators: OperatorLogins | None = None
         self._holdfast_keys: list[dict[str, str]] = []
         self._shops: list[Shop] = []
         self._shop_ids: list[str] = []
 
-    def start(self, *, timeout_s: float = START_SECONDS) -> None:
-        """Set up broker and database as for a first deployment, then start everything."""
+    def set_up(self) -> None:
+        """Set up broker and database as for a first deployment."""
         self.holdfast("migrate")
         self._use_least_privilege_logins()
         self.holdfast("topology", "apply")
@@ -183,6 +185,10 @@ class System:
         plant(self._key_file.read_text(encoding="ascii").strip())
         self.holdfast("bank", "key", "add", "sim", "--ed25519", public)
         self._holdfast_keys = self.holdfast_json("keys", "public")["keys"]
+
+    def start(self, *, timeout_s: float = START_SECONDS) -> None:
+        """Set up, then start everything."""
+        self.set_up()
         for process in self.processes.values():
             process.start()
         for process in self.processes.values():
@@ -215,13 +221,19 @@ class System:
     def close(self) -> None:
         self.stop()
         self._terminal.close()
+        if self.operators is not None:
+            self.operators.close()
         with psycopg.connect(self._owner_url, autocommit=True) as connection:
             for login in self._logins:
                 connection.execute(f'DROP ROLE "{login}"'.encode())
 
     def _use_least_privilege_logins(self) -> None:
-        """Give each worker and the operator a least-privilege login from now on."""
-        for name in (*WORKERS, "operator"):
+        """Give each worker and operator a least-privilege login from now on."""
+        self.operators = OperatorLogins(self._owner_url)
+        self.environment |= self.operators.variables
+        self._terminal.close()
+        self._terminal = Terminal(self.environment | {"HOLDFAST_DATABASE_URL": self.operators.urls["ada"]})
+        for name in self.processes.keys() & WORKERS:
             login = fresh(f"hf-{name}")
             password = plant(secrets.token_hex(16))
             verifier = cheap_verifier(password)
@@ -232,12 +244,7 @@ class System:
                 )
             self._logins.append(login)
             _, _, place = self._owner_url.rpartition("@")
-            url = f"postgresql://{login}:{password}@{place}"
-            if name in self.processes:
-                self.processes[name].use(HOLDFAST_DATABASE_URL=url)
-            else:
-                self._terminal.close()
-                self._terminal = Terminal(self.environment | {"HOLDFAST_DATABASE_URL": url})
+            self.processes[name].use(HOLDFAST_DATABASE_URL=f"postgresql://{login}:{password}@{place}")
 
     def a_shop(self, *terms: str, scheme: str = "v1a", days: int = 3) -> Shop:
         """Register a shop with one key for everything; return its external client."""
@@ -328,7 +335,7 @@ class System:
 
 
 class Terminal:
-    """Runs `holdfast` commands one after another."""
+    """Runs `holdfast` commands one after another; with `OperatorLogins`, as operator_shell.py describes."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = environment
@@ -338,7 +345,10 @@ class Terminal:
     def run(self, arguments: Sequence[str]) -> tuple[int, str]:
         """Run one command; return its exit code and what it printed."""
         printed = Path(self._folder.name, str(next(self._numbers)))
-        exit_code = start_process(["holdfast", *arguments], self._environment, printed).wait()
+        program = (
+            "tests.workflow_support.operator_shell" if LOGINS_VARIABLE in self._environment else "holdfast"
+        )
+        exit_code = start_process([program, *arguments], self._environment, printed).wait()
         return exit_code, printed.read_text()
 
     def close(self) -> None:

@@ -298,10 +298,7 @@ def check_deployment(
         if problem is not None:
             raise WrongDeployment(problem)
         found = connection.execute(
-            text("""
-                SELECT protection_day_seconds, proven_since IS NOT NULL AND production IS NOT TRUE AS open
-                FROM deployment
-            """)
+            text("SELECT protection_day_seconds, production IS NOT TRUE AS open FROM deployment")
         ).one_or_none()
         day_seconds = found and found.protection_day_seconds
         if found and found.open and settings.environment is Environment.PRODUCTION:

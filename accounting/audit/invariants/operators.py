@@ -77,10 +77,7 @@ IN_PRODUCTION: Final = {
     "bank account end": "bank_account_ended",
     "bank account payouts": "bank_account_pays_out",
     "bank key add": "bank_key_added",
-    "payouts resume": "payouts_resumed",
     "provider add": "provider_added",
-    "releases resume": "releases_resumed",
-    "seller unlock": "seller_unlocked",
     "shop api-key add": "shop_api_key_added",
     "shop collection add": "shop_collection_added",
     "shop collection end": "shop_collection_ended",
@@ -88,6 +85,13 @@ IN_PRODUCTION: Final = {
     "shop key add": "shop_key_added",
     "shop page enable": "shop_page_enabled",
     "shop webhook set": "shop_webhook_set",
+}
+# These always need an approver too, but releases up to 0.13.0 asked for one only in production. Elsewhere the
+# audit therefore checks those that waited for an approver or name one.
+FORMERLY_IN_PRODUCTION: Final = {
+    "payouts resume": "payouts_resumed",
+    "releases resume": "releases_resumed",
+    "seller unlock": "seller_unlocked",
 }
 # Whether these need an approver depends on a limit or an option, which the audit does not evaluate again. It
 # checks those that waited for an approver or name one.
@@ -176,6 +180,7 @@ def _actions(commands: Mapping[str, str]) -> str:
     return listed(sorted(set(commands.values())))
 
 
+_CHECKED_IN_PRODUCTION: Final = IN_PRODUCTION | FORMERLY_IN_PRODUCTION
 _CALLS: Final = ", ".join(f"('{maker}', '{checker}')" for maker, checker in sorted(set(TWO_CALLS.values())))
 # In single-operator mode the action records that there was no approver.
 _WAS_ALONE: Final = "coalesce(a.details ->> 'second_operator' LIKE '(nobody else%', false)"
@@ -196,13 +201,13 @@ _TWO_LOGINS_AGREED = f"""
         WHEN a.action IN ({_actions(ALWAYS | _WITH_OPTION)}) THEN true
         WHEN p.takes_role IS NOT NULL OR a.details ->> 'second_operator' IS NOT NULL THEN true
         -- Release 0.2.0 did not mark these actions in single-operator mode.
-        ELSE a.action IN ({_actions(IN_PRODUCTION)}) AND NOT one_operator
+        ELSE a.action IN ({_actions(_CHECKED_IN_PRODUCTION)}) AND NOT one_operator
              AND {_was_production("coalesce(p.proposed_at, a.acted_at)")} AND {_was_production("a.acted_at")}
     END
     FROM operator_actions AS a
     JOIN deployment ON a.acted_at >= proven_since
     LEFT JOIN proposals AS p USING (proposal_id)
-    WHERE a.action IN ({_actions(ALWAYS | _WITH_OPTION | IN_PRODUCTION | CONDITIONAL)})
+    WHERE a.action IN ({_actions(ALWAYS | _WITH_OPTION | _CHECKED_IN_PRODUCTION | CONDITIONAL)})
     UNION ALL
     SELECT 'action ' || a.action_id, CASE
         WHEN p.proposal_id IS NULL THEN true

@@ -29,8 +29,8 @@ FinalizeOption = Annotated[
     typer.Option(
         "--finalize",
         help=(
-            "Finish an upgrade: drop what only older releases use, and identify operators by"
-            " their database logins. Refused while a process of an older release is connected."
+            "Finish an upgrade: drop what only older releases use, and enable this release's features."
+            " Refused while a process of an older release is connected."
         ),
     ),
 ]
@@ -46,8 +46,8 @@ def migrate_database(
         typer.Option(
             "--one-operator",
             help=(
-                "With --finalize: run with a single operator, without dual control. Not possible once"
-                " logins are enforced, as in a new production database."
+                "Work without dual control until a second operator is registered. Refused in production, and"
+                " once a proposal has been approved."
             ),
         ),
     ] = False,

@@ -83,7 +83,6 @@ def _read_form(visit: Visit) -> _Filled:
     name = visit.request.path_params["name"]
     if name not in FORMS:
         raise PageError.not_found("such action")
-    visit.require_enforced_logins()
     form = FORMS[name]
     linked = visit.query
     unused = (
@@ -220,7 +219,6 @@ def _implied(filled: _Filled) -> Pairs:
 
 def confirm(visit: Visit) -> Response:
     """Submit a reviewed command, at most once."""
-    visit.require_enforced_logins()
     found = visit.session.unconfirmed.pop(visit.form.get("token", ""), None)
     if not isinstance(found, _Unconfirmed):
         message = (

@@ -20,7 +20,6 @@ _WAIT_SECONDS: Final = 20.0
 
 
 def take(visit: Visit) -> Response:
-    visit.require_enforced_logins()
     sent = send_request(visit.act(), TakePayments())
     # Before the wait, so that the files are not lost with this response.
     visit.console.state(Takes).add(visit.session.login, sent)
@@ -91,7 +90,6 @@ def choose_left_out(visit: Visit) -> Response:
 
 
 def _ask_for_payees(visit: Visit, file: str) -> list[ShownPayment]:
-    visit.require_enforced_logins()
     sent = send_request(visit.act(), ShowPayees(file=file))
     progress = sent.wait(visit.session.engine, _WAIT_SECONDS)
     if progress.problem or not progress.has_ended:

@@ -56,7 +56,7 @@ class ResumeReleases(EndsStop):
     lifts the global pause; shops that were paused individually stay paused.
     """
 
-    policy = Policy("releases resume", Approval.TWO_IN_PRODUCTION)
+    policy = Policy("releases resume", Approval.TWO)
     example = "--shop acme --why 'ticket 4711'"
     button = "resume releases"
     may_change = frozenset({"due_holds"})

@@ -123,7 +123,7 @@ class _ReviewWithdrawal(Command):
         state = "proposed"
         refusal = None
         is_same = draft and draft.verdict is verdict and self._has_same_scope(work.connection, subject)
-        maker = context.first_approver(draft.proposed_by) if draft and is_same and not is_draft_void else None
+        maker = context.first_approver if is_same and not is_draft_void else None
         first = None if maker is None else Proposal(verdict, maker)
         details = {
             "verdict": verdict,
@@ -243,7 +243,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         proposed = read_proposed_warnings(context.connection, self.shop, self.withdrawal)
         unseen = find_unseen(findings.warnings, proposed.warnings)
         request = context.session.request
-        maker = None if request is None else request.first_approver
+        maker = context.first_approver
         if unseen and request and maker and not is_same_person(maker, context.operator):
             raise CommandFailed(
                 f"withdrawal {self.withdrawal} is not approved, because {maker} has not seen this warning:"

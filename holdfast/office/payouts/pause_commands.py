@@ -75,7 +75,7 @@ class ResumePayouts(EndsStop):
     for a shortfall ends only with --shortfall, and a stop after a data loss only with `recover resume`.
     """
 
-    policy = Policy("payouts resume", Approval.TWO_IN_PRODUCTION)
+    policy = Policy("payouts resume", Approval.TWO)
     example = "--shop acme --why 'ticket 4711'"
     button = "resume payouts"
     # Payouts keep arriving during a pause.

@@ -162,7 +162,7 @@ class ProposeShopPayout(_ShopPayoutCommand):
         is_new = propose_shop_payout(context.work, payout, by=context.operator, why=self.why)
         stored = self._lock(context)
         is_open = stored.state == ShopPayoutState.PROPOSED
-        if is_open and not is_new and context.first_approver(stored.proposed_by) is None:
+        if is_open and not is_new and context.first_approver is None:
             _refuse_too_much(context.connection, payout)
             renew_shop_payout(context.connection, payout, by=context.operator, why=self.why, now=context.now)
             is_new = True
@@ -191,7 +191,7 @@ class ApproveShopPayout(_ShopPayoutCommand):
         if stored.state == ShopPayoutState.REJECTED:
             raise CommandFailed(f"{self._name} was rejected by {checker}")
         if stored.state == ShopPayoutState.PROPOSED:
-            maker = context.first_approver(stored.proposed_by)
+            maker = context.first_approver
             checker = context.operator
             if maker is None:
                 raise CommandFailed(

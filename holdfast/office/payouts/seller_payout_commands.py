@@ -1,6 +1,5 @@
 """Operator payouts to the sellers of a closing shop, who can no longer request withdrawals."""
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Final
@@ -85,8 +84,6 @@ _CHECKER: Final = SecondCall(
     alternatives=("destination",),
 )
 _OTHER_HOLDER: Final = "not confirmed to be the verified name"
-# `Context.first_approver`: given a proposer, the maker whose proposal is still open, or None.
-FirstApprover = Callable[[str], str | None]
 
 
 class _SellerPayoutCommand(Command):
@@ -128,7 +125,7 @@ class _SellerPayoutCommand(Command):
         try:
             return find_mismatches(connection, context.session.vault, [key]).get(key)
         except DecryptionFailed:
-            # Until operators are identified by login, the command runs without the encryption key.
+            # A name that cannot be read is not known to match.
             return UUID(str(holders[0].verdict_id))
 
     def _record(
@@ -329,7 +326,7 @@ def propose_seller_payout(
     why: str,
     cooling_off: timedelta,
     notice: timedelta,
-    first_approver: FirstApprover,
+    first_approver: str | None,
 ) -> dict[UUID, Proposed]:
     """
     Propose to pay out a seller's withdrawable balance, one payout per currency, and notify the shop.
@@ -354,7 +351,7 @@ def propose_seller_payout(
     stored = store.find_seller_payouts(work.connection, *payee.seller, lock=True)
     open_by_currency: dict[str, UUID] = {}
     for payout_id, payout in stored.items():
-        if first_approver(payout.proposed_by) is None:
+        if first_approver is None:
             mark_replaced(payout_id)
         else:
             open_by_currency[payout.currency] = payout_id
@@ -388,7 +385,7 @@ def approve_seller_payout(
     *,
     by: str,
     why: str,
-    first_approver: FirstApprover,
+    first_approver: str | None,
     mismatched_verdict: UUID | None = None,
 ) -> dict[UUID, Proposed]:
     """
@@ -441,15 +438,14 @@ def approve_seller_payout(
 
 
 def _lock_proposed(
-    work: UnitOfWork, payee: Payee, first_approver: FirstApprover, mismatched_verdict: UUID | None
+    work: UnitOfWork, payee: Payee, first_approver: str | None, mismatched_verdict: UUID | None
 ) -> dict[UUID, Proposed]:
     """Lock the open proposals; refuse a removed destination, or a mismatch that they did not show."""
     _lock(work, payee)
     proposed: dict[UUID, Proposed] = {}
     for payout_id, payout in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items():
-        maker = first_approver(payout.proposed_by)
-        if maker is not None:
-            proposed[payout_id] = replace(payout, proposed_by=maker)
+        if first_approver is not None:
+            proposed[payout_id] = replace(payout, proposed_by=first_approver)
     if not proposed:
         propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
         raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")

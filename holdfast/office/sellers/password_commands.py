@@ -58,7 +58,7 @@ _ASK_AGAIN: Final = "ask the shop for a new request"
 class UnlockSeller(EndsStop):
     """Lift a lockout caused by wrong passwords. Verify the seller's identity first."""
 
-    policy = Policy("seller unlock", Approval.TWO_IN_PRODUCTION, area=Area.SENDERS)
+    policy = Policy("seller unlock", Approval.TWO, area=Area.SENDERS)
     example = "acme s-1 --why 'ticket 4711'"
     button = "unlock the seller"
     form = Form("Unlock a seller", name="unlock")
@@ -186,7 +186,7 @@ class ResetPassword(Command):
         if self.cancel:
             return self._decline(context, self.event, now)
         reset = self._find_proposal(connection, self.event, lockout, now)
-        maker = None if reset is None else context.first_approver(reset.proposed_by)
+        maker = context.first_approver
         if reset is None or maker is None:
             return self._propose(context, self.event, now)
         if is_same_person(maker, by):

@@ -67,14 +67,14 @@ def _await_result(me: Operator, outcome: Result | int, *, as_json: bool) -> Resu
     )
 
 
-def _set(command: SetWebhook, *, operator: str | None, second_operator: str | None, json: bool) -> int:
+def _set(command: SetWebhook, *, operator: str | None, json: bool) -> int:
     """Generate a secret here if one is needed: the output of `approvals` is stored, so it must hold none."""
     needs_secret = command.rotate_secret
     if command.url is not None and command.secret_file is None and not needs_secret:
         current = _read(command.shop)
         needs_secret = current is None or current.discard
     if not needs_secret:
-        return run(command, operator=operator, second_operator=second_operator, json=json)
+        return run(command, operator=operator, json=json)
     secret = generate_secret()
     command = command.model_copy(
         update={"secret_file": InputFile("(generated)", secret), "rotate_secret": False}

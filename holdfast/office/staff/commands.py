@@ -27,7 +27,7 @@ from holdfast.office.staff.actions import (
     PRODUCTION_UNGUARDED,
     SAFEGUARD_ACCEPTED,
 )
-from infra.postgres.deployment import are_logins_enforced, guard_terms
+from infra.postgres.deployment import guard_terms
 from infra.postgres.namespace import schema_of
 from infra.postgres.roles import role_name
 from ledger.names import is_same_person, person
@@ -221,27 +221,19 @@ class SetApprovalLimit(EndsStop):
 
     def execute_directly(self, context: Context) -> Result | None:
         currency, new = self._wanted()
-        is_unchanged = new == self._find_old(context, currency)
+        is_unchanged = new == limits.find_bound(context.connection, self.kind, currency)
         if is_unchanged or limits.lower_bound(context.connection, self.kind, currency, new, why=self.why):
             return self._result()
         return None
 
     def execute(self, context: Context) -> Result:
         currency, new = self._wanted()
-        old = self._find_old(context, currency)
+        old = limits.find_bound(context.connection, self.kind, currency)
         if new != old:
             limits.write_bound(context.connection, self.kind, currency, new)
             details = {"before": old.as_details(), "after": new.as_details()}
             context.record(APPROVAL_LIMIT_CHANGED, f"{self.kind} {currency}", details)
         return self._result()
-
-    def _find_old(self, context: Context, currency: str) -> Bound:
-        if not are_logins_enforced(context.connection):
-            raise CommandFailed(
-                "approval limits apply only after `holdfast migrate --finalize`; until then, set"
-                " HOLDFAST_CLAIM_SECOND_NAME_ABOVE_MINOR"
-            )
-        return limits.find_bound(context.connection, self.kind, currency)
 
     def _result(self) -> Result:
         currency, new = self._wanted()

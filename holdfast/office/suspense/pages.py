@@ -84,7 +84,6 @@ def show_suspense(visit: Visit) -> Response:
 
 def show_payer(visit: Visit) -> Response:
     """It is a POST because each look is logged. The name is in this response only."""
-    visit.require_enforced_logins()
     bank = visit.need("bank")
     entry = visit.need("id")
     payer = visit.act().disclose(ShowPayer.decode({"bank": bank, "line": entry}))

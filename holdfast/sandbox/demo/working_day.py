@@ -44,7 +44,7 @@ class WorkingDay:
         over = replace(self.shop.withdrawals[-1], withdrawal_id="w-90", amount=_WITHDRAWN_MINOR)
         publisher.send(clients.withdrawal_requested(over, sealing_key))
         self._await("withdrawal.pending")
-        # Above the default approval limit.
+        # Above the local installation's approval limit.
         whose = ("--shop", shop, "--seller", "s-04", "--amount", f"1240.00 {currency}")
         self.stage.ask("clawback", "add", *whose, "--why", "Counterfeit goods, ticket 4711")
         self.display.report(

@@ -30,7 +30,7 @@ operator_actions = Table(
     Column("subject", Text, nullable=False),
     Column("reason", Text, nullable=False),
     Column("details", JSONB, nullable=False),
-    # The name is self-declared until operators are known by their logins; the login is authenticated.
+    # The login is authenticated. The name is self-declared in the owner's actions, and before `proven_since`.
     Column("database_login", Text, nullable=True),
     # The proposal that was executed; null for immediate actions and for the owner's own commands.
     Column("proposal_id", BigInteger, nullable=True),

@@ -37,7 +37,7 @@ deployment = Table(
     Column("oldest_code", Text),
     # Since when every process stores the signed message of each accepted event.
     moment("signed_since", nullable=True),
-    # Since when operators are identified only by their logins; set by `migrate --finalize`.
+    # Since when operators are identified by their logins. Older actions have names that were only typed.
     moment("proven_since", nullable=True),
     # Whether terms, keys, accounts and limits need dual control; null if not set yet.
     Column("production", Boolean, nullable=True),

@@ -1,7 +1,9 @@
 """Fixtures that run the `holdfast` command on real services."""
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from io import StringIO
 
 import psycopg
@@ -10,35 +12,53 @@ from sqlalchemy import Engine
 
 from holdfast.cli import app
 from holdfast.office.repair import paid_accounts
+from infra.crypto.encryption import Vault
+from infra.keys.own import ensure_own_keys
 from infra.rabbitmq import declaring
 from tests.integration.command_support.command_runs import Holdfast, Ran
 from tests.integration.command_support.lost_transfers import ListingBank
 from tests.integration.command_support.proven import ROLES, Staff, Team, approvals, runner
-from tests.integration.command_support.terminal import Logins, Terminal
+from tests.integration.command_support.terminal import Logins, Terminal, uses_broker
 from tests.workflow_support.events import SellersPlatform
-from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
+from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, ensure_deployment
 from workers.recovery import restore_reconciliation
+
+_REMOVE_OPERATORS = """
+    UPDATE operators SET removed_at = clock_timestamp(), removed_by = 'tests' WHERE removed_at IS NULL
+"""
+_BROKER = "HOLDFAST_BROKER_URL"
+_NO_BROKER = "amqp://unused@unused.invalid/"
 
 
 @pytest.fixture
 def holdfast(
-    database_url: str, broker_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    request: pytest.FixtureRequest,
+    database_url: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> Iterator[Holdfast]:
-    """Return a function that runs a command on this module's database and vhost."""
+    """
+    Return a function that runs a command on this module's database and vhost.
+
+    The broker starts only for a test that has the fixture `broker_url`, or for a command that uses it.
+    """
+    has_broker = "broker_url" in request.fixturenames
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
-    monkeypatch.setenv("HOLDFAST_BROKER_URL", broker_url)
+    monkeypatch.setenv(_BROKER, request.getfixturevalue("broker_url") if has_broker else _NO_BROKER)
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", str(DAY_SECONDS))
     monkeypatch.setenv("USER", "ada")
 
     def run(*arguments: str, stdin: str = "") -> Ran:
+        if os.environ.get(_BROKER) == _NO_BROKER and uses_broker(arguments):
+            monkeypatch.setenv(_BROKER, request.getfixturevalue("broker_url"))
         monkeypatch.setattr("sys.stdin", StringIO(stdin))
         capsys.readouterr()
         exit_code = app.main(arguments)
         printed = capsys.readouterr()
         return Ran(exit_code, printed.out, printed.err)
 
-    return Terminal(run)
+    return Terminal(run, database_url, partial(request.getfixturevalue, "logins"))
 
 
 @pytest.fixture(scope="module")
@@ -54,17 +74,26 @@ def logins(database_url: str, engine: Engine) -> Iterator[Logins]:
 
 
 @pytest.fixture
-def cli(
-    request: pytest.FixtureRequest, holdfast: Terminal, database_url: str, migrated: set[str], logins: Logins
-) -> Holdfast:
-    """Return a function that runs commands on a migrated database that enforces logins; see `terminal.py`."""
+def cli(holdfast: Terminal, database_url: str, migrated: set[str], logins: Logins) -> Holdfast:
+    """Return a function that runs commands on a migrated database as operators; see `terminal.py`."""
     if database_url not in migrated:
         assert holdfast("migrate").exit_code == 0
         migrated.add(database_url)
-    if request.node.get_closest_marker("typed_names"):
-        logins.trust_typed_names()
-    else:
-        holdfast.log_in(logins)
+    holdfast.log_in()
+    return holdfast
+
+
+@pytest.fixture
+def unmigrated_cli(holdfast: Terminal, engine: Engine) -> Holdfast:
+    """
+    As `cli`, for a module that also calls `execute` and then audits the books.
+
+    The audit reports an action without its proposal from the first `migrate` on, so none is run.
+    """
+    ensure_deployment(engine)
+    with engine.begin() as connection:
+        ensure_own_keys(connection, Vault(ENCRYPTION_KEY))
+    holdfast.log_in()
     return holdfast
 
 
@@ -102,31 +131,21 @@ def back_office(staff: Staff, database_url: str) -> Iterator[Staff]:
         yield staff
 
 
-@pytest.fixture(scope="module")
-def finalized() -> set[str]:
-    """The databases already finalized: granting all rights again would also discard the audit's plans."""
-    return set()
-
-
 @pytest.fixture
 def staff(
-    cli: Holdfast, topology: None, database_url: str, run: Callable[..., Ran], finalized: set[str]
+    cli: Holdfast, topology: None, database_url: str, engine: Engine, run: Callable[..., Ran]
 ) -> Iterator[Staff]:
-    """Register the operators ada and ben, each with a database login, and enforce operator authentication."""
+    """Register the operators ada and ben, each with a database login, instead of all others."""
     team = Team(database_url, run)
     owner = team.owner()
     ada = team.login("ada")
     ben = team.login("ben")
-    for name in [row["operator"] for row in owner("operator", "list", "--json").json]:
-        owner("operator", "remove", name)
+    with engine.begin() as connection:
+        connection.exec_driver_sql(_REMOVE_OPERATORS)
     for person in (ada, ben):
         added = owner("operator", "add", person.name, "--login", person.login, *ROLES)
         assert added.exit_code == 0, added.err
-    if database_url not in finalized:
-        contracted = owner("migrate", "--finalize")
-        assert contracted.exit_code == 0, contracted.err
-        finalized.add(database_url)
     yield Staff(owner, ada, ben, team)
     with psycopg.connect(database_url) as connection:
-        connection.execute("UPDATE operators SET removed_at = now() WHERE removed_at IS NULL")
+        connection.execute(_REMOVE_OPERATORS)
     team.dismiss()

@@ -305,8 +305,8 @@ def _a_shop_that_closed(harness: Harness) -> None:
     harness.execute("UPDATE shops SET closing_since = now() WHERE shop_id = :shop", shop=platform.shop)
     with harness.transactions.begin("propose_seller_payout") as work:
         at_once = {"cooling_off": timedelta(), "notice": timedelta()}
-        propose_seller_payout(work, payee, by="ada", why="", first_approver=str, **at_once)
-        approve_seller_payout(work, payee, by="bob", why="", first_approver=str)
+        propose_seller_payout(work, payee, by="ada", why="", first_approver="ada", **at_once)
+        approve_seller_payout(work, payee, by="bob", why="", first_approver="ada")
     harness.run()
 
 

@@ -4,37 +4,38 @@ Runs the `holdfast` command as production does: under operators' own logins, and
 A test writes one command line, and its names choose the logins:
 
 - `--operator` or `--by` names who submits it; the default is `$USER`.
-- If it becomes a proposal, `--second-operator` approves it, and the test gets the approval's output.
-- If it becomes a proposal and names no approver, the proposal is withdrawn. The test gets the refusal that
-  the same command gives with typed names, so both ways must agree that one operator is not enough.
-
-A test marked `typed_names` runs as before `migrate --finalize`: as the owner, with names taken on trust.
+- `--second-operator` names who approves it if it becomes a proposal; the test gets the approval's output.
+  The option itself reaches only the owner's commands.
+- If it becomes a proposal and names no approver, the proposal is withdrawn. The test gets the exit code 2
+  and the reason why `approvals` asked for a second operator.
 """
 
 import os
 import re
+import sys
 from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import pairwise
 from threading import current_thread, main_thread
+from urllib.parse import urlsplit
 
 import psycopg
 import pytest
 from psycopg import sql
-from sqlalchemy import event, text
+from sqlalchemy import event
 
-from accounting.actions.policy import Approval
+from accounting.actions.approval_limits_store import insert_default_bounds
+from accounting.actions.policy import Approval, Resource
 from accounting.actions.store import Action, record_actions
 from accounting.errors import Deferred
 from accounting.journal.safeguard_log import has_changed_safeguards
-from accounting.operators.store import enforce_logins, insert_operator
+from accounting.operators.store import find_operator, insert_operator
 from holdfast.approvals import store
 from holdfast.approvals.api import Operator
-from holdfast.approvals.catalogue import all_policies
 from holdfast.approvals.executor import Executor
-from holdfast.command_names import released_name
-from infra.postgres.roles import grant_roles, role_name
-from infra.settings import Settings, load_settings
-from ledger.names import is_same_person
+from infra.postgres.roles import role_name
+from infra.settings import load_settings
+from tests.integration.command_support.command_runs import Ran
+from tests.workflow_support.commands import find_policy
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.kept_sessions import KeptSessions
@@ -42,7 +43,8 @@ from tests.workflow_support.shortcuts import cheap_verifier
 
 _URL = "HOLDFAST_DATABASE_URL"
 _ROLES = ("admin", "finance", "support")
-_LIMIT_MINOR = Settings.model_fields["claim_second_name_above_minor"].default
+# Up to this amount, clawbacks and the like need no approver.
+_LIMIT_MINOR = 100_000
 _NAME = re.compile(r"[a-z]+")
 _BAD_USAGE = 2
 
@@ -58,29 +60,26 @@ class Logins:
         self._approvals = None
         self.sessions = leaving.enter_context(closing(KeptSessions()))
 
-    def enforce(self):
-        is_first = self._approvals is None
-        if is_first:
-            event.listen(self.engine, "commit", _explain_fixtures)
-            self._leaving.callback(event.remove, self.engine, "commit", _explain_fixtures)
-            self._approvals = self._leaving.enter_context(database_engine(self._login("approvals")[1]))
-        with self.engine.begin() as connection:
-            enforce_logins(connection, production=False, alone=False, bound_minor=_LIMIT_MINOR)
-            if is_first:
-                grant_roles(connection)
-
-    def trust_typed_names(self):
-        """Undo `enforce`, if an earlier test of the module called it."""
+    def open(self):
+        """Prepare a migrated database, once."""
         if self._approvals is not None:
-            with self.engine.begin() as connection:
-                connection.execute(text("UPDATE deployment SET proven_since = NULL"))
+            return
+        event.listen(self.engine, "commit", _explain_fixtures)
+        self._leaving.callback(event.remove, self.engine, "commit", _explain_fixtures)
+        self._approvals = self._leaving.enter_context(database_engine(self._login("approvals")))
+        with self.engine.begin() as connection:
+            insert_default_bounds(connection, _LIMIT_MINOR)
 
     def url_of(self, name):
         """Return an operator's database URL; a new name is registered with every role."""
-        if name not in self._urls:
-            login, self._urls[name] = self._login("operator")
-            with self.engine.begin() as connection:
-                insert_operator(connection, name, login, _ROLES, by="tests")
+        with self.engine.begin() as connection:
+            known = find_operator(connection, name, "")
+            if name not in self._urls:
+                # `execute` registers operators without creating their logins.
+                self._urls[name] = self._login("operator", known and known.login)
+            # The fixture `staff` removes all others.
+            if known is None:
+                insert_operator(connection, name, urlsplit(self._urls[name]).username, _ROLES, by="tests")
         return self._urls[name]
 
     def execute_requests(self):
@@ -92,14 +91,14 @@ class Logins:
                 with suppress(Deferred):
                     executor.take(request)
 
-    def _login(self, role):
-        login = fresh(role)
+    def _login(self, role, login=None):
+        login = login or fresh(role)
         password = fresh("password")
         name = sql.Identifier(login)
         create = sql.SQL("CREATE ROLE {} LOGIN PASSWORD {} IN ROLE {}")
         self._as_owner(create.format(name, cheap_verifier(password), sql.Identifier(role_name(role))))
         self._leaving.callback(self._as_owner, sql.SQL("DROP ROLE {}").format(name))
-        return login, f"postgresql://{login}:{password}@{self.owner_url.partition('@')[2]}"
+        return f"postgresql://{login}:{password}@{self.owner_url.partition('@')[2]}"
 
     def _as_owner(self, statement):
         with psycopg.connect(self.owner_url, autocommit=True) as connection:
@@ -115,55 +114,55 @@ def _explain_fixtures(connection):
 
 
 class Terminal:
-    """Runs commands with `run(url, *arguments, stdin=…)`; as the owner until `log_in` is called."""
+    """Runs commands with `run(*arguments, stdin=…)`; as the owner until `log_in` or an operator's command."""
 
-    def __init__(self, run):
+    def __init__(self, run, owner_url, find_logins):
         self._run = run
+        self._owner_url = owner_url
+        self._find_logins = find_logins
         self._logins = None
 
-    def log_in(self, logins: Logins):
-        logins.enforce()
-        self._logins = logins
+    def log_in(self):
+        self._logins = self._find_logins()
+        self._logins.open()
 
     def __call__(self, *arguments, stdin=""):
-        # The login is chosen in the environment, which threads share.
-        assert self._logins is None or current_thread() is main_thread(), "mark a race as `typed_names`"
-        if self._logins is None or os.environ.get(_URL) != self._logins.owner_url or _needs_owner(arguments):
+        policy = find_policy(arguments)
+        approval = policy and policy.approval
+        if os.environ.get(_URL) != self._owner_url or approval is Approval.OWNER:
             return self._run(*arguments, stdin=stdin)
+        if self._logins is None:
+            if approval in {None, Approval.BROKER}:
+                return self._run(*arguments, stdin=stdin)
+            self.log_in()
+        # The login is chosen in the environment, which threads share.
+        assert current_thread() is main_thread(), "race with `execute` instead"
         arguments = tuple(word for argument in arguments for word in _split_name_option(argument))
         maker = _name_after(arguments, "--operator", "--by") or os.environ["USER"]
         approver = _name_after(arguments, "--second-operator")
-        if approver is not None and not is_same_person(maker, approver):
+        if approver is not None:
             at = arguments.index("--second-operator")
             arguments = arguments[:at] + arguments[at + 2 :]
-        with self._as(maker) as outcomes:
+        with self._as(maker) as outcomes, _approval_reasons() as reasons:
             ran = self._run(*arguments, stdin=stdin)
         # A command with a second call, like `withdrawal approve`, is approved by the test's next command.
         if not outcomes or outcomes[-1].state != "proposed" or outcomes[-1].topic is not None:
             return ran
         number = str(outcomes[-1].proposal_id)
         if approver is None:
-            return self._refuse(maker, number, arguments, stdin)
+            assert self.as_operator(maker, "proposal", "reject", number).exit_code == 0
+            return Ran(_BAD_USAGE, "", f"holdfast: {reasons[-1]}\n")
         with self._as(approver):
             return self._run("proposal", "approve", number, *{"--json"}.intersection(arguments))
 
     def approved(self, *arguments):
-        """Run a command that needs a second operator only where logins are enforced."""
-        return self(*arguments, *(("--second-operator", "ben") if self._logins else ()))
+        """Run a command, and have ben approve it."""
+        return self(*arguments, "--second-operator", "ben")
 
     def as_operator(self, name, *arguments):
         """Run a command under an operator's login, and leave its proposal open if it becomes one."""
         with self._as(name):
             return self._run(*arguments)
-
-    def _refuse(self, maker, number, arguments, stdin):
-        with self._as(maker):
-            assert self._run("proposal", "reject", number).exit_code == 0
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Operator, "is_identified", lambda *_: False)
-            refused = self._run(*arguments, stdin=stdin)
-        assert refused.exit_code == _BAD_USAGE, "it needs an approver with logins, but not with typed names"
-        return refused
 
     @contextmanager
     def _as(self, name):
@@ -182,10 +181,27 @@ class Terminal:
             yield outcomes
 
 
-def _needs_owner(arguments):
-    words = released_name(" ".join(arguments[:3])).split()
-    owners = (name for name, policy in all_policies().items() if policy.approval is Approval.OWNER)
-    return any(name.split() == words[: name.count(" ") + 1] for name in (*owners, "migrate"))
+@contextmanager
+def _approval_reasons():
+    """Yield the `ApprovalRequired` errors for which requests become proposals meanwhile."""
+    reasons = []
+    propose = Executor._propose
+
+    def note_and_propose(*arguments):
+        reasons.append(sys.exception())
+        propose(*arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Executor, "_propose", note_and_propose)
+        yield reasons
+
+
+def uses_broker(arguments):
+    """Whether a command line connects to the broker, itself or through `approvals`."""
+    policy = find_policy(arguments)
+    if policy is None:
+        return not {"doctor", "topology"}.isdisjoint(arguments[:1])
+    return Resource.BROKER in policy.uses or policy.approval is Approval.BROKER
 
 
 def _split_name_option(argument):

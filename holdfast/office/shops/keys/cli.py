@@ -18,10 +18,10 @@ from infra.settings import Environment
 SHOP_API_KEY_GROUP = Group("shop api-key", "A shop's keys for the HTTP API.")
 
 
-def _add(command: AddShopApiKey, *, operator: str | None, second_operator: str | None, json: bool) -> int:
+def _add(command: AddShopApiKey, *, operator: str | None, json: bool) -> int:
     """Register the given public key, or a generated one; its private half never leaves this process."""
     if command.ed25519 is not None:
-        return run(command, operator=operator, second_operator=second_operator, json=json)
+        return run(command, operator=operator, json=json)
     key = generate_bearer_key(command.shop)
     command = command.model_copy(update={"ed25519": base64.b64encode(key.public).decode()})
     with submitting(command) as me:

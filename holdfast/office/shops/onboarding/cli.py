@@ -59,12 +59,12 @@ _MAX_FILE_BYTES = 64 * 1024
 _SECRETS = ("webhook_secret", "api_key", "signing_key")
 
 
-def onboard(command: CreateShop, *, operator: str | None, second_operator: str | None, json: bool) -> int:
+def onboard(command: CreateShop, *, operator: str | None, json: bool) -> int:
     """Write the files, and submit the command. A refusal by `approvals` removes the files that are new."""
     if command.terms_only:
         # A request without a key means the same.
         command = command.model_copy(update={"terms_only": False})
-        return run(command, operator=operator, second_operator=second_operator, json=json)
+        return run(command, operator=operator, json=json)
     path = Path(command.out or f"{command.shop}.holdfast.json")
     environment = Environment(Resource.DATABASE)
     with environment.reading() as connection:
@@ -111,7 +111,7 @@ def onboard(command: CreateShop, *, operator: str | None, second_operator: str |
     # These concern only the file, so the proposal leaves them out.
     only_for_file = dict.fromkeys(("out", "page_url", *(("api_url",) if broker_url else ())))
     command = command.model_copy(update={"webhook_secret_file": secret_file, **only_for_file})
-    exit_code = run(command, operator=operator, second_operator=second_operator, json=json)
+    exit_code = run(command, operator=operator, json=json)
     if exit_code:
         for file in new_files:
             file.unlink()

@@ -5,7 +5,6 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
-import pytest
 from psycopg.types.json import Jsonb
 
 from holdfast.doctor.diagnosis import merge_by_name
@@ -18,10 +17,6 @@ from tests.workflow_support.events import DESTINATION, fresh
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.plain_shops import PLAIN
 from workers.payout.pauses.store import find_frozen
-
-# These tests register their own operators, and enforce logins themselves.
-pytestmark = pytest.mark.typed_names
-
 
 WHY = ("--why", "ticket 1")
 

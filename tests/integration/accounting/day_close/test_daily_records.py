@@ -152,7 +152,7 @@ def test_missing_money_pauses_payouts_each_day_until_operators_resume(
     [paused] = pauses(cli)
     assert (paused["shop"], paused["paused_by"]) == (None, "holdfast")
     assert "-0.40 DKK" in paused["reason"]
-    assert cli("payouts", "resume", "--shortfall", *WHY).exit_code == 0
+    assert cli.approved("payouts", "resume", "--shortfall", *WHY).exit_code == 0
     # The same shortfall after a further statement: operators have already reviewed that day.
     left = a_day_passes(harness, account, today(), left, 1, currency="DKK")
     record_closed_days(harness)
@@ -163,7 +163,7 @@ def test_missing_money_pauses_payouts_each_day_until_operators_resume(
     a_day_passes(harness, account, today() + timedelta(days=1), left, currency="DKK")
     record_closed_days(harness)
     assert len(pauses(cli)) == 1
-    assert cli("payouts", "resume", "--shortfall", *WHY).exit_code == 0
+    assert cli.approved("payouts", "resume", "--shortfall", *WHY).exit_code == 0
 
 
 def test_money_on_an_unregistered_account_is_not_a_shortfall(cli: Holdfast, harness: Harness) -> None:
@@ -359,7 +359,7 @@ def test_relay_role_suffices_to_record_a_day_and_pause_payouts(
     engine.dispose()
     assert [record["verdict"] for record in recorded(cli, "reconcile", "--account", account)] == ["ok"]
     assert len(pauses(cli)) == 1
-    assert cli("payouts", "resume", "--shortfall", *WHY).exit_code == 0
+    assert cli.approved("payouts", "resume", "--shortfall", *WHY).exit_code == 0
 
 
 def test_relay_role_cannot_resume_payouts_or_change_a_day_record(cli: Holdfast, harness: Harness) -> None:

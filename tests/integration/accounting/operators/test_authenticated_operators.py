@@ -25,9 +25,6 @@ from tests.integration.command_support.proven import (
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.plain_shops import PLAIN
 
-# These tests register their own operators, and enforce logins themselves.
-pytestmark = pytest.mark.typed_names
-
 
 def waiting(person: Person, command: str) -> list[dict[str, Any]]:
     return [
@@ -83,10 +80,7 @@ def test_dual_control_action_needs_a_proposer_and_a_different_approver(
     )
 
 
-def test_one_operator_is_enough_up_to_a_daily_limit_per_seller(
-    back_office: Staff, harness: Harness, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("HOLDFAST_CLAIM_SECOND_NAME_ABOVE_MINOR", "999999999")
+def test_one_operator_is_enough_up_to_a_daily_limit_per_seller(back_office: Staff, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop), available=500_000)
     bound = ("limit", "set", "claims", "--currency", "CNY")
@@ -232,21 +226,6 @@ def test_two_support_operators_cannot_approve_moving_money(back_office: Staff, h
     assert "it goes to the bank" in back_office.ada(*approve).out
 
 
-def test_second_operator_option_warns_and_approves_nothing(back_office: Staff, harness: Harness) -> None:
-    platform = harness.platform(harness.a_shop())
-    seller = harness.a_seller(platform)
-    assert back_office.ada("seller", "freeze", platform.shop, seller, "--reason", "review").exit_code == 0
-    ran = back_office.ada(
-        "seller", "unfreeze", platform.shop, seller, "--why", "x", "--second-operator", "ben", "--json"
-    )
-    assert (ran.exit_code, ran.json["state"]) == (0, "proposed")
-    assert "--second-operator is ignored" in ran.err
-    is_frozen = "SELECT ended_at IS NULL FROM seller_freezes WHERE seller_id = :s"
-    assert harness.value(is_frozen, s=seller)
-    assert back_office.ben("proposal", "approve", str(ran.json["proposal"])).exit_code == 0
-    assert not harness.value(is_frozen, s=seller)
-
-
 def test_operator_name_must_match_the_database_login(back_office: Staff) -> None:
     add = ("shop", "create", *PLAIN, "acme", "--reference-prefix", "ACME", "--period-starts", "payment")
     assert back_office.ada(*add, "--operator", "ben").exit_code == 2
@@ -267,7 +246,8 @@ def test_payouts_can_be_paused_without_the_approvals_process(back_office: Staff)
     paused = back_office.ada("payouts", "pause", "--why", "x")
     assert (paused.exit_code, paused.err) == (0, "")
     assert json.loads(back_office.ada("payouts", "status", "--json").out)[0]["paused_by"] == "ada"
-    assert back_office.ada("payouts", "resume", "--why", "x").exit_code == 0
+    resume = back_office.ada("payouts", "resume", "--why", "x", "--json").json
+    assert back_office.ben("proposal", "approve", str(resume["proposal"])).exit_code == 0
 
 
 def test_operator_login_cannot_write_any_table_directly(back_office: Staff) -> None:

@@ -1,4 +1,4 @@
-"""With logins enforced, the database owner is no operator. Its commands must still leave a passing audit."""
+"""The database owner is no operator. Its commands must still leave a passing audit."""
 
 import pytest
 
@@ -9,9 +9,6 @@ from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.command_support.proven import Team, runner
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.stepped_clock import stepped_clock
-
-# These tests register their own operators, and enforce logins themselves.
-pytestmark = pytest.mark.typed_names
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +50,6 @@ def owner(_old_order, database_url, harness, archive, monkeypatch, capsys):
         run("migrate")
         for name in ("ada", "ben"):
             run("operator", "add", name, "--login", team.login(name).login, "--role", "admin")
-        run("migrate", "--finalize")
     assert harness.value("SELECT proven_since FROM deployment") is not None
     return run
 

@@ -240,10 +240,7 @@ def test_only_connector_writes_download_answers_and_only_approvals_writes_reques
         query = f"SELECT {condition}"
         return {name for name in GRANTS if connector.query(query.format(role=role_name(name))) == [True]}
 
-    # Until logins are enforced, operators write what `approvals` does.
-    may_ask = holders("has_any_column_privilege('{role}', 'connector.file_requests', 'INSERT')") - {
-        "operator"
-    }
+    may_ask = holders("has_any_column_privilege('{role}', 'connector.file_requests', 'INSERT')")
     assert may_ask == {"approvals", "bank"}
     assert holders("has_any_column_privilege('{role}', 'connector.file_requests', 'UPDATE')") == {"bank"}
     assert holders("has_any_column_privilege('{role}', 'connector.file_answers', 'INSERT, UPDATE')") == {

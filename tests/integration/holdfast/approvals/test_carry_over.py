@@ -35,6 +35,22 @@ def as_stored_by_0_3(staff, number, changes):
     )
 
 
+def as_typed_by(harness, number, author):
+    """Without logins, release 0.13.0 stored only a draft, under the name that its author had typed."""
+    for table in ("withdrawal_reviews", "shop_payouts", "password_resets", "seller_payouts"):
+        harness.execute(
+            f"""UPDATE {table} SET proposed_by = :author
+                WHERE proposed_at >= (SELECT proposed_at FROM proposals WHERE proposal_id = :id)""",
+            author=author,
+            id=number,
+        )
+    harness.execute(
+        """SET LOCAL session_replication_role = replica;
+           UPDATE operator_actions SET proposal_id = NULL WHERE proposal_id = %d;
+           DELETE FROM proposals WHERE proposal_id = %d""".replace("%d", str(number))
+    )
+
+
 def test_migrate_carries_over_pending_approvals_once_but_not_rejected_ones(staff):
     decided = f"decided_by = 'ben', decided_login = '{staff.ben.login}', decided_at = now()"
     fates = {
@@ -61,15 +77,14 @@ def test_migrate_carries_over_pending_approvals_once_but_not_rejected_ones(staff
 def test_legacy_first_approval_becomes_a_proposal_only_if_its_author_is_a_known_operator(staff):
     harness = staff.harness
     shops = {}
-    harness.execute("UPDATE deployment SET proven_since = NULL")
-    owner = type(staff.ada)("", "", "", staff.office.database_url)
     for name in NAMES:
         for author in ("Ada", "stranger"):
             world = World(staff, name)
-            ran = staff.run(owner, *world.case().maker, *WHY, "--operator", author)
-            assert ran.exit_code == 0, ran.err
+            number, _ = staff.propose(staff.ada, *world.case().maker, *WHY)
+            as_typed_by(harness, number, author)
             shops[world.shop] = author
-    assert staff.run(owner, "migrate", "--finalize").exit_code == 0
+    harness.execute("UPDATE deployment SET proven_since = NULL")
+    migrate(staff)
     migrate(staff)
     carried = [
         proposal

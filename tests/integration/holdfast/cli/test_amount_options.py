@@ -1,12 +1,7 @@
 """Commands book, confirm and propose the amount that the operator meant."""
 
-import pytest
-
 from tests.workflow_support.events import fresh
 from tests.workflow_support.plain_shops import PLAIN
-
-# These tests register their own operators, and enforce logins themselves.
-pytestmark = pytest.mark.typed_names
 
 
 def claim(shop, seller, *more):

@@ -18,8 +18,6 @@ from infra.postgres.roles import role_name
 from infra.settings import load_settings, read_schema
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, database_engine, unfinalized
 
-pytestmark = pytest.mark.typed_names
-
 NEWER = "9001"
 INDEX = """
 from alembic import op

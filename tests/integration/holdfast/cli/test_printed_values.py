@@ -97,5 +97,5 @@ def test_seller_show_prints_the_balances_of_a_seller_who_never_enrolled(cli, har
     printed = cli("seller", "show", shop, "s-1").out
     assert "has not enrolled" in printed
     assert "12.50 CNY" in printed
-    assert "has not enrolled" in cli("seller", "unlock", shop, "s-1", "--why", "asked").err
+    assert "has not enrolled" in cli.approved("seller", "unlock", shop, "s-1", "--why", "asked").err
     assert "has no seller" in cli("seller", "show", shop, "s-2").err

@@ -21,15 +21,12 @@ HMAC_SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes .. ").d
 
 
 @pytest.fixture
-def registered(holdfast: Holdfast, database_url: str, migrated: set[str]) -> Holdfast:
+def registered(cli: Holdfast) -> Holdfast:
     """Everything is set up and the shop `acme` is registered."""
-    if database_url not in migrated:
-        assert holdfast("migrate").exit_code == 0
-        migrated.add(database_url)
-    assert holdfast("topology", "apply").exit_code == 0
-    is_new = "acme" not in {shop["shop"] for shop in holdfast("shop", "list", "--json").json}
-    assert holdfast("shop", *(("create", *PLAIN) if is_new else ("update",)), "acme").exit_code == 0
-    return holdfast
+    assert cli("topology", "apply").exit_code == 0
+    is_new = "acme" not in {shop["shop"] for shop in cli("shop", "list", "--json").json}
+    assert cli("shop", *(("create", *PLAIN) if is_new else ("update",)), "acme").exit_code == 0
+    return cli
 
 
 def prefixed(prefix: str) -> tuple[str, str]:
@@ -84,6 +81,7 @@ def test_topology_verify_fails_until_the_topology_is_applied(
     holdfast: Holdfast, make_vhost: Callable[[], str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_BROKER_URL", make_vhost())
+    assert holdfast("migrate").exit_code == 0
     before = holdfast("topology", "verify", "--json")
     assert before.exit_code == 1
     assert "missing_queue" in {finding["drift"] for finding in before.json["findings"]}

@@ -16,7 +16,6 @@ import pytest
 from psycopg import sql
 
 from holdfast.approvals.worker import execute_all
-from holdfast.cli.app import main
 from holdfast.console.config import load_console_settings, read_exposure
 from holdfast.console.pages import actions
 from holdfast.console.server import serving
@@ -25,6 +24,9 @@ from holdfast.console.web import Console
 from holdfast.office.overview import readings
 from holdfast.office.staff import proposal_pages as approvals_page
 from holdfast.sandbox.operators import register_operators
+from infra.keys.own import ensure_own_keys
+from infra.keys.vault import open_vault
+from infra.postgres.deployment import ensure_day_length
 from infra.settings import load_settings
 from tests.integration.holdfast.console.books import Books, fill
 from tests.workflow_support import canaries
@@ -164,7 +166,6 @@ def open_office(database_url, broker_url="amqp://unused@unused.invalid/") -> Ite
             patch.setenv("HOLDFAST_BROKER_URL", broker_url)
             patch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
             patch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", str(DAY_SECONDS))
-            assert main(["migrate"]) == 0
             settings = load_settings()
         # A slow machine must not turn an outcome into "still queued".
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(approvals_page, "WAIT_SECONDS", 50.0)
@@ -172,6 +173,10 @@ def open_office(database_url, broker_url="amqp://unused@unused.invalid/") -> Ite
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(readings, "_LONG_WAIT_SECONDS", 50.0)
         office = Office(database_url, leaving)
         engine = leaving.enter_context(database_engine(database_url))
+        # Instead of `migrate`, so that the audit takes these books for history from before logins.
+        with engine.begin() as connection:
+            ensure_day_length(connection, DAY_SECONDS)
+            ensure_own_keys(connection, open_vault(settings))
         office.books = fill(engine)
         office.harness = Harness(engine)
         leaving.callback(office.harness.close)

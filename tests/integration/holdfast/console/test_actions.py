@@ -127,7 +127,7 @@ def test_proposal_shows_old_and_new_values_and_masks_accounts_elsewhere(office, 
     assert "NL91ABNA" not in text
 
 
-def test_one_operator_freezes_or_unlocks_a_seller_but_unfreezing_needs_two(office, ben, sam):
+def test_one_operator_freezes_a_seller_but_unfreezing_and_unlocking_need_two(office, ben, sam):
     seller = "shop=lantern&seller=s-4"
     assert "The seller is frozen since" in text_of(
         sam.run(f"/actions/freeze?{seller}", reason="legal", why="court")
@@ -140,7 +140,8 @@ def test_one_operator_freezes_or_unlocks_a_seller_but_unfreezing_needs_two(offic
     assert "is frozen since" not in text
     assert "is locked after 9 wrong passwords" in text
     assert "Seller s-4 9 wrong passwords" in sam.read("/todo?kind=locked_sellers")
-    assert "is locked after" not in text_of(sam.run(f"/actions/unlock?{seller}", why="verified"))
+    ben.approve(proposed(sam.run(f"/actions/unlock?{seller}", why="verified")), office.ben.password)
+    assert "is locked after" not in sam.read("/seller?shop=lantern&id=s-4")
 
 
 def test_erasing_a_seller_needs_two_operators_and_no_open_business(office, ben, sam):
@@ -202,17 +203,3 @@ def test_a_quarantined_message_is_discarded(office, sam):
     assert "Message discarded sam spam" in text_of(sam.run(f"/actions/discard?id={record}", why="spam"))
     assert record in sam.get("/quarantine?state=closed").text
     assert record not in sam.get("/quarantine").text
-
-
-def test_console_is_read_only_until_operator_logins_are_enforced(office, ada):
-    token = value_of(ada.submit("/actions/pause", why="early"), "token")
-    since = office.harness.value("SELECT proven_since FROM deployment")
-    office.harness.execute("UPDATE deployment SET proven_since = NULL")
-    try:
-        assert "read-only" in ada.read("/bank")
-        for path in ("/actions/pause", "/confirm", "/proposal/approve?id=1", "/proposal/reject?id=1"):
-            response = ada.submit(path, why="early", token=token)
-            assert response.status_code == 409
-            assert "read-only until" in response.text
-    finally:
-        office.harness.execute("UPDATE deployment SET proven_since = :since", since=since)

@@ -171,7 +171,6 @@ def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
     kept.rename(file)
 
 
-@pytest.mark.typed_names
 def test_full_database_disk_is_reported(cli: Holdfast, full_disk: None) -> None:
     checks = examine(cli)
     assert "disk is full" in checks["writes"]["detail"]

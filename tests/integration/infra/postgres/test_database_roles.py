@@ -379,7 +379,7 @@ def test_granting_does_not_deadlock_with_an_analyze(databases, migrated_template
     databases.drop(name)
 
 
-def test_staff_cannot_read_password_requests_even_before_logins_are_enforced(databases, migrated_template):
+def test_staff_cannot_read_password_requests(databases, migrated_template):
     name = databases.create(template=migrated_template)
     with psycopg.connect(databases.url(name), autocommit=True) as connection:
         connection.execute(
@@ -393,6 +393,7 @@ def test_staff_cannot_read_password_requests_even_before_logins_are_enforced(dat
                 with pytest.raises(errors.InsufficientPrivilege):
                     connection.execute(f"SELECT {column} FROM password_attempts".encode())
         # As `seller erase` does.
+        connection.execute(f"SET ROLE {role_name('approvals')}".encode())
         connection.execute("UPDATE password_attempts SET fingerprint = NULL WHERE sealed_id IS NOT NULL")
     databases.drop(name)
 

@@ -270,7 +270,6 @@ def unused_log(cli: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["database", "only the workers fit", "role"],
 )
-@pytest.mark.typed_names
 def test_connection_limit_too_low_for_the_pools_is_reported(
     cli: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, message: str, is_ok: bool
 ) -> None:

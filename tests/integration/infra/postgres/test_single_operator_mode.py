@@ -39,6 +39,20 @@ def test_production_database_always_refuses_one_operator_mode(url):
         )
 
 
+def test_trial_refuses_one_operator_mode_once_a_proposal_was_approved(url):
+    settings = settings_of(url, Environment.DEVELOPMENT)
+    upgrade_database(settings)
+    with database_engine(url) as engine, engine.begin() as connection:
+        connection.exec_driver_sql("""
+            INSERT INTO proposals (command, content, why, as_json, state, proposed_by, proposed_login,
+                                   expires_at, takes_role, decided_by, decided_login, decided_at)
+            VALUES ('shop close', '{}', '', false, 'done', 'ada', 'ada', now(), '{admin}',
+                    'ben', 'ben', now())
+        """)
+    with pytest.raises(CommandFailed, match="once a proposal has been approved"):
+        upgrade_database(settings, one_operator=True)
+
+
 def test_one_operator_flag_is_idempotent_and_ignored_once_a_second_operator_exists(url):
     settings = settings_of(url, Environment.DEVELOPMENT)
     with database_engine(url) as engine:
@@ -48,6 +62,7 @@ def test_one_operator_flag_is_idempotent_and_ignored_once_a_second_operator_exis
             with engine.connect() as connection:
                 return is_single_operator_mode(connection)
 
+        upgrade_database(settings)
         assert is_alone_after_finalizing()
         assert is_alone_after_finalizing()
         with engine.begin() as connection:

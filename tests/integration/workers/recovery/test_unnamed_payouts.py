@@ -234,7 +234,7 @@ def test_payouts_pause_each_day_until_the_shortfall_is_covered(cli, make_harness
     market.write_off(market.debit("e" * 32, LOST))
     for _ in range(2):
         assert market.close_day()
-        market.run("payouts", "resume", "--shortfall", *WHY)
+        market.run("payouts", "resume", "--shortfall", *BY_TWO)
     market.cover()
     assert not market.close_day()
 

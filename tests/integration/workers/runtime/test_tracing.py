@@ -19,7 +19,6 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from accounting.journal.unit_of_work import Transactions
-from banks.keys import make_signing_key
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings
@@ -104,10 +103,7 @@ def outside(broker_url: str, database_url: str, tmp_path_factory: pytest.TempPat
     folder: Path = tmp_path_factory.mktemp("traced")
     system = System(broker_url=broker_url, database_url=database_url, folder=folder)
     try:
-        system.holdfast("migrate")
-        system.holdfast("topology", "apply")
-        system.holdfast("bank", "key", "add", "sim", "--ed25519", make_signing_key(system._key_file))
-        system._holdfast_keys = system.holdfast_json("keys", "public")["keys"]
+        system.set_up()
         system.processes["bank"].start()
         system.processes["bank"].wait_until_ready()
         yield system

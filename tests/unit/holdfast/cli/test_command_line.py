@@ -3,7 +3,6 @@
 import base64
 import functools
 import json
-import shlex
 from collections.abc import Callable, Iterator
 from importlib.metadata import version
 from io import StringIO
@@ -15,11 +14,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from accounting.actions.policy import Resource
 from accounting.audit.run import CHECKS
-from holdfast.approvals.catalogue import all_policies
 from holdfast.cli import app as cli
 from holdfast.cli.commands import topology
 from holdfast.cli.commands.doctor import blocks
-from holdfast.command_names import current_name
 from holdfast.doctor.diagnosis import Diagnosis
 from holdfast.environment import Environment
 from tools.commands_page import commands
@@ -111,30 +108,20 @@ def test_bad_usage_exits_2_with_a_one_line_error(run: Run, arguments: tuple[str,
     assert err.count("\n") == 1
 
 
-_FILES = {
-    name: str(Path(__file__).with_name(name))
-    for name in ("account.json", "balances.csv", "received.csv", "statement.xml")
-}
-_DUAL_CONTROL_ARGUMENTS = {
-    name: [_FILES.get(word, word) for word in shlex.split(command.example)]
-    for name, command in commands()
-    if any("--second-operator" in parameter.opts for parameter in command.params)
-}
+def test_only_the_owner_can_name_an_approver() -> None:
+    taking = [
+        name
+        for name, command in commands()
+        for option in command.params
+        if "--second-operator" in option.opts
+    ]
+    assert taking == ["recover resume"]
 
 
-def test_self_approval_test_covers_every_dual_control_command() -> None:
-    assert set(_DUAL_CONTROL_ARGUMENTS) == {
-        current_name(name) for name, policy in all_policies().items() if policy.what
-    }
-
-
-@pytest.mark.parametrize("command", sorted(_DUAL_CONTROL_ARGUMENTS))
 @pytest.mark.parametrize("second", ["anna", " anna ", "ANNA", "\uff21nna", "an\u200bna", "", "  ", "\u200b"])
-def test_same_operator_under_another_spelling_is_refused_as_approver(
-    run: Run, command: str, second: str
-) -> None:
+def test_same_operator_under_another_spelling_is_refused_as_approver(run: Run, second: str) -> None:
     """The refusal comes before any query; the database is unreachable here."""
-    arguments = [*command.split(), *_DUAL_CONTROL_ARGUMENTS[command], "--why=seen", "--operator= Anna"]
+    arguments = ["recover", "resume", "--why=seen", "--operator= Anna"]
     exit_code, out, err = run(*arguments, f"--second-operator={second}")
     assert exit_code == 2
     assert out == ""

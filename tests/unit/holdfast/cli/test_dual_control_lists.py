@@ -2,6 +2,7 @@
 
 import pytest
 
+from accounting.actions.policy import Approval, Area
 from accounting.audit.invariants import operators as audit
 from holdfast.approvals.catalogue import all_commands
 from holdfast.console.forms.catalogue import FORMS
@@ -37,14 +38,20 @@ _WITHOUT_A_FORM = {
 @pytest.mark.parametrize("name", ["ALWAYS", "IN_PRODUCTION", "CONDITIONAL", "TWO_CALLS"])
 def test_audit_lists_every_dual_control_command(name):
     expected = {command for command, belongs_in in two_operator_commands().items() if belongs_in == name}
-    assert set(getattr(audit, name)) == expected, (
-        f"correct {name} in accounting/audit/invariants/operators.py"
-    )
+    listed = getattr(audit, name) | (audit.FORMERLY_IN_PRODUCTION if name == "ALWAYS" else {})
+    assert set(listed) == expected, f"correct {name} in accounting/audit/invariants/operators.py"
 
 
 def test_audit_and_command_policy_agree_on_proposing_actions_of_two_step_commands():
     for name, (maker_action, _) in audit.TWO_CALLS.items():
         assert all_commands()[name].policy.second_call.maker_action.name == maker_action
+
+
+def test_only_settings_need_fewer_operators_outside_production():
+    policies = [kind.policy for kind in all_commands().values()]
+    assert {policy.area for policy in policies if policy.approval is Approval.TWO_IN_PRODUCTION} == {
+        Area.SETTINGS
+    }
 
 
 def test_every_dual_control_command_has_a_button_label():

@@ -234,7 +234,7 @@ class Marketplace:
 
     def resume_payouts(self):
         mark = outbox_mark(self.harness)
-        result = self.cli("payouts", "resume", "--why", "checked")
+        result = self.cli.approved("payouts", "resume", "--why", "checked")
         assert result.exit_code == 0, result.err
         relay_since(self.harness, mark)
 

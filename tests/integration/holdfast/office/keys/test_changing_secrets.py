@@ -108,7 +108,6 @@ def test_events_are_signed_by_both_keys_during_an_overlap(cli: Holdfast, harness
         )
 
 
-@pytest.mark.typed_names
 def test_reencrypt_moves_all_secrets_to_the_new_encryption_key(
     cli: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -29,8 +29,8 @@ def test_pause_and_its_delay_appear_in_status_trace_and_doctor(cli, harness):
     assert f"{shop}: paused since" in read_doctor()
     assert "its site is down" in cli("releases", "status").out
 
-    assert "were not paused" in cli("releases", "resume", *WHY).out
-    resumed = cli("releases", "resume", "--shop", shop, *WHY, "--json").json
+    assert "were not paused" in cli.approved("releases", "resume", *WHY).out
+    resumed = cli.approved("releases", "resume", "--shop", shop, *WHY, "--json").json
     assert resumed["due_holds"] == 1
     traced = cli(*trace, "--json").json
     assert (traced["why"], traced["delayed_by"]) == ("period", "pause")

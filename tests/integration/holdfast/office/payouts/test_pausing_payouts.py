@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
+from holdfast.office.payouts.pause_commands import PausePayouts
 from tests.integration.command_support.command_runs import Holdfast, actions_on
 from tests.integration.conftest import harness, platform
 from tests.workflow_support.banks import NEVER_SEEN, NO_ANSWER, PENDING, SETTLED, ScriptedBank
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     SellersPlatform,
     bank_credited,
@@ -32,7 +34,7 @@ WHY = ("--why", "because")
 def resume_after(cli: Holdfast) -> Any:
     """Lift every pause after the test, so that none affects the next one."""
     yield
-    cli("payouts", "resume", *WHY)
+    cli.approved("payouts", "resume", *WHY)
 
 
 def test_pause_holds_new_transfers_until_payouts_resume(
@@ -58,10 +60,10 @@ def test_pause_holds_new_transfers_until_payouts_resume(
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
     assert REGISTRY.get_sample_value("holdfast_payout_pauses") == 2
     # All shops resume, except the one that has its own pause.
-    assert "0 go to the bank" in cli("payouts", "resume", *WHY).out
+    assert "0 go to the bank" in cli.approved("payouts", "resume", *WHY).out
     harness.relay()
     assert len(bank.submitted) == 1
-    ran = cli("payouts", "resume", "--shop", platform.shop, "--reason", "explained", "--by", "bob")
+    ran = cli.approved("payouts", "resume", "--shop", platform.shop, "--reason", "explained", "--by", "bob")
     assert "1 go to the bank" in ran.out
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
@@ -69,7 +71,7 @@ def test_pause_holds_new_transfers_until_payouts_resume(
         ("ada", "payouts_paused", "an odd payout"),
         ("bob", "payouts_resumed", "explained"),
     ]
-    assert "were not paused" in cli("payouts", "resume", *WHY).out
+    assert "were not paused" in cli.approved("payouts", "resume", *WHY).out
 
 
 def test_in_flight_transfers_are_polled_while_paused_and_never_resent(
@@ -86,7 +88,7 @@ def test_in_flight_transfers_are_polled_while_paused_and_never_resent(
     emitted = harness.fire_timers("check_transfer")
     assert [e.type for e in emitted] == ["payout.submitted", "payout.settled"], "one had arrived"
     assert len(bank.submitted) == 2, "the other had not, and is not sent while paused"
-    cli("payouts", "resume", *WHY)
+    cli.approved("payouts", "resume", *WHY)
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
     ids = [transfer.end_to_end_id for transfer in bank.submitted]
@@ -106,12 +108,11 @@ def test_refunds_wait_for_the_end_of_a_pause_too(
     assert "refund.accepted" in [e.type for e in emitted]
     assert bank.submitted == []
     assert sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _q: 0)["resting_refunds"] == 0
-    assert "1 go to the bank" in cli("payouts", "resume", *WHY).out
+    assert "1 go to the bank" in cli.approved("payouts", "resume", *WHY).out
     harness.relay()
     assert harness.emitted[-1].type == "refund.settled"
 
 
-@pytest.mark.typed_names
 def test_transfer_racing_a_pause_is_either_sent_first_or_held(
     cli: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
 ) -> None:
@@ -128,7 +129,7 @@ def test_transfer_racing_a_pause_is_either_sent_first_or_held(
         submit = list(harness.commands)
         harness.commands.clear()
         before = len(bank.submitted)
-        side_by_side(partial(harness.handle, *submit), partial(cli, "payouts", "pause", *WHY))
+        side_by_side(partial(harness.handle, *submit), partial(execute, harness, PausePayouts(why="a race")))
         sent = len(bank.submitted) - before
         state = harness.value(
             "SELECT t.state FROM transfers AS t JOIN withdrawals USING (payout_id) WHERE seller_id = :s",
@@ -137,6 +138,6 @@ def test_transfer_racing_a_pause_is_either_sent_first_or_held(
         assert (sent, state) in {(1, "submitted"), (0, "ready")}
         harness.handle(*submit)
         assert len(bank.submitted) == before + sent, "after it has returned, never"
-        cli("payouts", "resume", *WHY)
+        cli.approved("payouts", "resume", *WHY)
         harness.relay()
         assert len(bank.submitted) == before + 1

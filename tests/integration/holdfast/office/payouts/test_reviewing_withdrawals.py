@@ -1,6 +1,5 @@
 """Two operators approve or reject a withdrawal in manual review, once."""
 
-import pytest
 from prometheus_client import REGISTRY
 
 from accounting.errors import CommandFailed
@@ -119,7 +118,6 @@ def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(cli, ha
     assert cli("payouts", "list", "--shop", platform.shop).out == "nothing is unsent\n"
 
 
-@pytest.mark.typed_names
 def test_two_concurrent_approvals_pay_once(
     cli: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:

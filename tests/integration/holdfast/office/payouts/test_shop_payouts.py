@@ -228,7 +228,6 @@ def test_shop_payout_cannot_exceed_the_platform_balance(funded_shop: ShopWithFun
     assert funded_shop.payable(TransferSource(source)) == 0
 
 
-@pytest.mark.typed_names
 def test_concurrent_approvals_cannot_overdraw_the_platform_balance(funded_shop: ShopWithFunds) -> None:
     for reference in ("p-1", "p-2"):
         funded_shop.proposes(7_000, reference=reference)
@@ -251,7 +250,7 @@ def test_shop_payout_waits_while_payouts_are_paused(funded_shop: ShopWithFunds) 
     funded_shop.proposes(4_000)
     funded_shop.approves()
     assert (funded_shop.bank.submitted, funded_shop.books["shop_in_payout"]) == ([], 4_000)
-    funded_shop.holdfast("payouts", "resume", "--shop", funded_shop.shop, *WHY)
+    funded_shop.holdfast.approved("payouts", "resume", "--shop", funded_shop.shop, *WHY)
     funded_shop.harness.relay()
     assert len(funded_shop.bank.submitted) == 1
     assert funded_shop.books == ALL | {"fees": 6_000}

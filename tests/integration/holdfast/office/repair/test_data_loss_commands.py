@@ -83,7 +83,7 @@ def test_data_loss_blocks_new_transfers_even_after_payouts_are_paused_and_resume
     lose_data()
     [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
     assert emitted.type == "withdrawal.accepted", "withdrawals are still judged"
-    for command in (("payouts", "pause", *WHY), ("payouts", "resume", *WHY)):
+    for command in (("payouts", "pause", *WHY), ("payouts", "resume", *WHY, *TWO)):
         assert cli(*command).exit_code == 0
     harness.relay()
     assert (
@@ -122,11 +122,11 @@ def test_payout_status_lists_each_global_stop_until_it_ends(cli, harness, lose_d
     checks = {check["name"]: check for check in cli("doctor", "--json").json["checks"]}
     assert checks["payouts"]["detail"] == "stopped: the database has lost data"
     assert "recover report" in checks["memory"]["remedy"]
-    assert "still stopped, because the database has lost data" in cli("payouts", "resume", *WHY).out
+    assert "still stopped, because the database has lost data" in cli.approved("payouts", "resume", *WHY).out
     cli("payouts", "pause", *WHY, "--operator", "ada")
     assert stops() == [(None, "paused"), (None, "data_loss")]
     assert "still stopped, because ada paused them" in cli("recover", "resume", *WHY, *TWO).out
-    assert "still stopped" not in cli("payouts", "resume", *WHY).out
+    assert "still stopped" not in cli.approved("payouts", "resume", *WHY).out
     assert stops() == []
 
     harness.execute("UPDATE high_water_marks SET server_started_at = server_started_at - interval '1 hour'")

@@ -268,7 +268,7 @@ def test_payout_rejected_by_the_bank_is_not_imported(
 def test_large_import_needs_an_approver(cli: Holdfast, bank: ListingBank, lost: LostPayout) -> None:
     bank.amounts[lost.end_to_end_id] = (200_000, "CNY")
     assert cli(*lost.named).exit_code == 2
-    assert cli(*lost.named, "--second-operator", "ADA").exit_code == 2
+    assert cli(*lost.named, "--second-operator", "ada").exit_code == 1
     assert cli(*lost.named, "--second-operator", "grace").exit_code == 0
 
 

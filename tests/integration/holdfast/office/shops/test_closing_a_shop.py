@@ -97,7 +97,6 @@ def test_payout_for_a_closing_shop_waits_for_the_objection_period(
     assert "to object" in cli("seller", "payout", "approve", *pay, "--operator", "bob").err
 
 
-@pytest.mark.typed_names
 def test_announced_funding_needs_an_exposure_limit_in_production(
     cli: Holdfast, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -28,9 +28,6 @@ from tests.workflow_support.shops import HandlerShop
 from workers.query.sellers.balances import read_movements
 from workers.recovery.store import find_open_credits
 
-# These tests execute commands directly, which the audit reports once logins are enforced.
-pytestmark = pytest.mark.typed_names
-
 
 class MovingShop(HandlerShop):
     def list_of(self, **amounts):
@@ -58,6 +55,11 @@ class MovingShop(HandlerShop):
         with self.harness.engine.connect() as connection:
             found = read_movements(connection, self.id, seller, self.currency, **period)
         return [(balance.kind, balance.amount_minor) for balance in found]
+
+
+@pytest.fixture
+def cli(unmigrated_cli):
+    return unmigrated_cli
 
 
 @pytest.fixture

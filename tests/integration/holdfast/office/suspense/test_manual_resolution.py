@@ -127,7 +127,7 @@ def test_large_credit_needs_an_approver(cli: Holdfast, harness: Harness) -> None
     shop = harness.a_shop()
     order, line = _misspelt(harness, shop, amount=200_000)
     assert _assign(cli, shop, order, line).exit_code == 2
-    assert _assign(cli, shop, order, line, "--second-operator", "Ada").exit_code == 2
+    assert _assign(cli, shop, order, line, "--second-operator", "ada").exit_code == 1
     assert _assign(cli, shop, order, line, "--second-operator", "grace").exit_code == 0
 
 

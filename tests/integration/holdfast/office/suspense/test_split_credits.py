@@ -7,6 +7,8 @@ import pytest
 
 from accounting.actions.store import Action, record_actions
 from accounting.errors import CommandFailed
+from holdfast.approvals.store import approve
+from holdfast.launcher.catalogue import PROCESSES
 from holdfast.office.sellers.clawback_commands import AddClawback
 from holdfast.office.suspense.commands import RepayDebt, ResolveDebit, SplitCredit, UndoMatch
 from infra.failpoints import CRASH_EXIT_CODE
@@ -28,13 +30,11 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
+from tests.workflow_support.harness import database_engine
 from tests.workflow_support.shop_books import assert_books_agree
 from tests.workflow_support.shops import HandlerShop
 from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.payment.statement_entries.splitting import split_credit
-
-# These tests execute commands directly, which the audit reports once logins are enforced.
-pytestmark = pytest.mark.typed_names
 
 BY_TWO = ("--why", "the payer wrote", "--operator", "ada", "--second-operator", "grace")
 
@@ -88,6 +88,11 @@ class Books(HandlerShop):
         query = "SELECT data FROM events WHERE (shop_id, type) = (:shop, :type)"
         rows = self.harness.execute(query, shop=self.id, type=type_)
         return sorted(tuple(row.data[name] for name in names) for row in rows)
+
+
+@pytest.fixture
+def cli(unmigrated_cli):
+    return unmigrated_cli
 
 
 @pytest.fixture
@@ -286,17 +291,23 @@ def test_a_reversed_repayment_is_owed_again(books, amount):
     assert_books_agree(books.harness.engine, books.id)
 
 
-def crash(books, folder, place, *arguments):
-    """Run a `suspense` command in a process that dies at this failpoint; publish what it left behind."""
+def approve_and_crash(books, logins, folder, *arguments):
+    """Approve a `suspense` command, and let `approvals` die in it, before and after it has booked."""
+    command = ("suspense", *arguments, "--shop", books.id, "--why", "the payer wrote", "--json")
+    number = books.holdfast.as_operator("ada", *command).json["proposal"]
+    with database_engine(logins.url_of("grace")) as engine, engine.begin() as connection:
+        approve(connection, number, why="", as_json=False)
     environment = {name: value for name, value in os.environ.items() if name.startswith("HOLDFAST_")}
-    command = ["holdfast", "suspense", *arguments, "--shop", books.id, *BY_TWO]
-    log = folder / place
-    child = start_process(command, environment, log, die_at=[f"suspense {arguments[0]}: {place}"])
-    assert child.wait() == CRASH_EXIT_CODE, log.read_text()
+    for place in ("before commit", "committed"):
+        log = folder / place
+        child = start_process(
+            [PROCESSES["approvals"].module], environment, log, die_at=[f"suspense {arguments[0]}: {place}"]
+        )
+        assert child.wait() == CRASH_EXIT_CODE, log.read_text()
     books.harness.relay()
 
 
-def test_a_split_that_crashes_funds_all_orders_or_none(books, tmp_path):
+def test_a_split_that_crashes_funds_all_orders_or_none(books, logins, tmp_path):
     orders = [books.order(3_000), books.order(2_000)]
     credit = books.credit(5_500)
     arguments = (
@@ -305,20 +316,22 @@ def test_a_split_that_crashes_funds_all_orders_or_none(books, tmp_path):
         credit["statement_line"],
         *(f"--order={order['order_id']}" for order in orders),
     )
-    crash(books, tmp_path, "before commit", *arguments)
+    approve_and_crash(books, logins, tmp_path, *arguments)
     assert books.credited(*orders) == [0, 0]
-    crash(books, tmp_path, "committed", *arguments)
+    logins.execute_requests()
+    books.harness.relay()
     assert books.credited(*orders) == [3_000, 2_000]
     assert books.split(credit, *orders)["again"]
     assert books.events("order.funded", "amount") == [(2_000,), (3_000,)]
 
 
-def test_a_repayment_that_crashes_is_booked_once(books, tmp_path):
+def test_a_repayment_that_crashes_is_booked_once(books, logins, tmp_path):
     books.incur_debt(4_000)
     credit = books.credit(1_500)
-    for place, owed in (("before commit", 4_000), ("committed", 2_500)):
-        crash(books, tmp_path, place, "repay", "sim", credit["statement_line"], "--seller", "s-1")
-        assert books.balance("receivable") == -owed
+    approve_and_crash(books, logins, tmp_path, "repay", "sim", credit["statement_line"], "--seller", "s-1")
+    assert books.balance("receivable") == -4_000
+    logins.execute_requests()
+    assert books.balance("receivable") == -2_500
     assert books.repay(credit)["again"]
     assert books.balance("receivable") == -2_500
 

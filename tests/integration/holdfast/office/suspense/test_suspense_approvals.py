@@ -1,7 +1,5 @@
 """The `approvals` process previews and executes the commands for suspense and for lost transfers."""
 
-import pytest
-
 from tests.integration.command_support.lost_transfers import lost_payout
 from tests.workflow_support.events import (
     bank_credited,
@@ -12,9 +10,6 @@ from tests.workflow_support.events import (
     order_data,
     order_paid,
 )
-
-# These tests register their own operators, and enforce logins themselves.
-pytestmark = pytest.mark.typed_names
 
 
 def approved(back_office, *arguments):

@@ -21,9 +21,6 @@ from tests.workflow_support.days import today
 from tests.workflow_support.events import DESTINATION, fresh, statement_closed, statement_data
 from tests.workflow_support.shop_books import assert_books_agree
 
-# These tests execute commands directly, which the audit reports once logins are enforced.
-pytestmark = pytest.mark.typed_names
-
 __all__ = ["broker_url"]
 
 BY_ADA, BY_GRACE = (("--why", "ticket 1", "--operator", name) for name in ("ada", "grace"))
@@ -98,6 +95,11 @@ class Shop(CardShop):
         report = self.run("report", "sellers", "--shop", self.id, "--year", str(today().year)).out
         rows = csv.DictReader(report.splitlines())
         assert {row["seller"]: (row["gross"], row["clawbacks"], row["credits"]) for row in rows} == totals
+
+
+@pytest.fixture
+def cli(unmigrated_cli):
+    return unmigrated_cli
 
 
 @pytest.fixture

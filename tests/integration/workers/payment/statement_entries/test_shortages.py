@@ -145,7 +145,6 @@ def test_accepting_a_shortage_is_refused_if_uncovered_or_already_funded(shop: Sh
     assert shop.accepts("no-such-line", order).exit_code == 1
 
 
-@pytest.mark.typed_names
 def test_concurrent_shortages_cannot_overdraw_the_shops_fees(shop: Shop) -> None:
     orders = [order_data(), order_data()]
     lines = []

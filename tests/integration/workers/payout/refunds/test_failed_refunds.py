@@ -339,7 +339,6 @@ class _SlowBank(ScriptedBank):
         return answer
 
 
-@pytest.mark.typed_names
 def test_late_bank_status_of_an_earlier_attempt_does_not_fail_the_retry(
     cli: Holdfast, make_harness: HarnessFactory
 ) -> None:

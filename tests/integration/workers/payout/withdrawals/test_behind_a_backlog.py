@@ -3,7 +3,6 @@
 import pytest
 
 from accounting.audit.run import run_audit
-from holdfast.cli import app as cli
 from holdfast.monitoring.gauges import read_gauges
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE, PAYOUT_SELLER
@@ -74,10 +73,9 @@ def earlier(request, harness, platform, seller, order):
 
 
 @pytest.fixture
-def review(platform, database_url, monkeypatch):
-    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
-    return lambda verdict, operator: cli.main(
-        ["withdrawal", verdict, platform.shop, "w", "--why", "checked", "--operator", operator]
+def review(cli, platform):
+    return lambda verdict, operator: cli(
+        "withdrawal", verdict, platform.shop, "w", "--why", "checked", "--by", operator
     )
 
 
@@ -201,18 +199,17 @@ def test_debt_does_not_reject_a_withdrawal_possibly_paid_before_a_data_loss(harn
     assert withdrawal_answers(emitted) == [ACCEPTED]
 
 
-def test_operators_cannot_approve_a_withdrawal_of_charged_back_money(
-    harness, platform, order, review, capsys
-):
+def test_operators_cannot_approve_a_withdrawal_of_charged_back_money(harness, platform, order, review):
     seller = order["splits"][0]["seller_id"]
     set_limits(harness, platform.shop, seller, per_withdrawal=1)
     request = platform.withdraws(seller, 4_000, withdrawal_id="w")
     assert withdrawal_answers(harness.seller_withdraws(request)) == [OVER_LIMIT]
-    assert review("approve", "ada") == 0
+    assert review("approve", "ada").exit_code == 0
     harness.send_bank_events(bank_debited(debit_data(order)))
-    assert review("approve", "grace") == 1
-    assert "has incurred a debt" in capsys.readouterr().err
-    assert [review("reject", operator) for operator in ("ada", "grace")] == [0, 0]
+    refused = review("approve", "grace")
+    assert refused.exit_code == 1
+    assert "has incurred a debt" in refused.err
+    assert [review("reject", operator).exit_code for operator in ("ada", "grace")] == [0, 0]
     assert harness.value("SELECT owed_minor FROM receivables WHERE seller_id = :s", s=seller) == 0
 
 
@@ -221,7 +218,7 @@ def an_approved_withdrawal(harness, platform, seller, review):
     set_limits(harness, platform.shop, seller, per_withdrawal=1)
     request = platform.withdraws(seller, 4_000, withdrawal_id="w")
     assert withdrawal_answers(harness.seller_withdraws(request)) == [OVER_LIMIT]
-    assert [review("approve", operator) for operator in ("ada", "grace")] == [0, 0]
+    assert [review("approve", operator).exit_code for operator in ("ada", "grace")] == [0, 0]
     return CommandRow("payout.bank", "submit_transfer", f'{{"payout_ids": ["{payout_of(harness, seller)}"]}}')
 
 

@@ -149,11 +149,13 @@ def test_operators_payout_waits_after_an_outage_that_covers_its_notice(story):
     payee = Payee(story.platform.shop, story.seller, "d-1")
     harness.execute("UPDATE shops SET closing_since = now() WHERE shop_id = :id", id=story.platform.shop)
     with harness.transactions.begin("propose") as work:
-        propose_seller_payout(work, payee, by="ann", why="", first_approver=str, notice=DAY, cooling_off=DAY)
+        propose_seller_payout(
+            work, payee, by="ann", why="", first_approver="ann", notice=DAY, cooling_off=DAY
+        )
     story.outage(20, 26)
     with pytest.raises(CommandFailed, match="to object"), harness.transactions.begin("approve") as work:
-        approve_seller_payout(work, payee, by="bob", why="", first_approver=str)
+        approve_seller_payout(work, payee, by="bob", why="", first_approver="ann")
     story.go_to(32.1)
     with harness.transactions.begin("approve") as work:
-        approve_seller_payout(work, payee, by="bob", why="", first_approver=str)
+        approve_seller_payout(work, payee, by="bob", why="", first_approver="ann")
     assert money(harness, story.platform, story.seller) == (0, 10_000)

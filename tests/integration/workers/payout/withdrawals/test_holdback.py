@@ -160,14 +160,14 @@ def test_operator_payout_withholds_the_holdback_that_applies_at_the_time_of_appr
     def propose():
         with harness.transactions.begin("propose_seller_payout") as work:
             at_once = {"cooling_off": timedelta(), "notice": timedelta()}
-            proposed = propose_seller_payout(work, payee, by="ada", why="", first_approver=str, **at_once)
+            proposed = propose_seller_payout(work, payee, by="ada", why="", first_approver="ada", **at_once)
         return [payout.amount_minor for payout in proposed.values()]
 
     set_terms(harness, platform.shop, PayoutTerms(holdback_minor=100))
     assert propose() == [900]
     set_terms(harness, platform.shop, PayoutTerms(holdback_minor=300))
     with harness.transactions.begin("approve_seller_payout") as work:
-        approve_seller_payout(work, payee, by="ben", why="", first_approver=str)
+        approve_seller_payout(work, payee, by="ben", why="", first_approver="ada")
     harness.run()
     assert money(harness, platform, payee.seller_id)[0] == 300
     with pytest.raises(CommandFailed, match="holdback"):

@@ -1,12 +1,10 @@
 """A seller who notices a thief during the cooling-off can stop the payout."""
 
-import json
 from collections.abc import Iterator
 
 import pytest
 
 from accounting.audit.run import run_audit
-from holdfast.cli import app as cli
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,
@@ -55,9 +53,8 @@ def _audit_passes(engine) -> Iterator[None]:
 
 
 @pytest.fixture
-def holdfast(database_url, monkeypatch):
-    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
-    return lambda *arguments, by="ada": cli.main([*arguments, "--why", "seller called", "--operator", by])
+def run_as(cli):
+    return lambda *arguments, by="ada": cli(*arguments, "--why", "seller called", "--operator", by)
 
 
 def rob(harness, platform) -> str:
@@ -78,7 +75,7 @@ def outcomes(emitted):
     return [(event.type, event.data.get("reason")) for event in emitted]
 
 
-def test_password_change_sends_pending_withdrawals_to_review(harness, platform, holdfast):
+def test_password_change_sends_pending_withdrawals_to_review(harness, platform, run_as):
     seller = rob(harness, platform)
     bystander = rob(harness, platform)
     emitted = harness.send_seller_requests(platform.changes_password(seller, old="x" * 8, new=NEW_PASSWORD))
@@ -95,36 +92,36 @@ def test_password_change_sends_pending_withdrawals_to_review(harness, platform, 
     assert "under_review" in repr(status)
     for operator in ("ada", "grace"):
         assert money(harness, platform, seller) == (6_000, 4_000)
-        assert holdfast("withdrawal", "reject", platform.shop, f"w-{seller}", by=operator) == 0
+        assert run_as("withdrawal", "reject", platform.shop, f"w-{seller}", by=operator).exit_code == 0
     assert money(harness, platform, seller) == (10_000, 0)
     assert harness.bank.submitted == []
     assert withdrawal_answers(end_cooling_off(harness, bystander)) == [ACCEPTED]
 
 
-def test_earlier_approval_does_not_survive_a_password_change(harness, platform, holdfast):
+def test_earlier_approval_does_not_survive_a_password_change(harness, platform, run_as):
     seller = harness.a_seller(platform, available=10_000)
     set_limits(harness, platform.shop, seller, per_withdrawal=1)
     harness.send_seller_requests(platform.enrols(seller, destination_id="d-2"))
     harness.seller_withdraws(platform.withdraws(seller, 4_000, destination_id="d-2", withdrawal_id="w"))
     for operator in ("ada", "grace"):
-        assert holdfast("withdrawal", "approve", platform.shop, "w", by=operator) == 0
+        assert run_as("withdrawal", "approve", platform.shop, "w", by=operator).exit_code == 0
     harness.relay()
     harness.send_seller_requests(platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
     assert end_cooling_off(harness, seller) == []
     for operator in ("ada", "grace"):
         assert harness.value("SELECT state FROM withdrawals WHERE seller_id = :s", s=seller) == "pending"
-        assert holdfast("withdrawal", "approve", platform.shop, "w", by=operator) == 0
+        assert run_as("withdrawal", "approve", platform.shop, "w", by=operator).exit_code == 0
     harness.relay()
     assert [transfer.amount_minor for transfer in harness.bank.submitted] == [4_000]
 
 
-def test_password_reset_sends_pending_withdrawals_to_review(harness, platform, holdfast):
+def test_password_reset_sends_pending_withdrawals_to_review(harness, platform, run_as):
     seller = rob(harness, platform)
     request = platform.enrols(seller, password=NEW_PASSWORD)
     harness.send_seller_requests(request)
     for operator in ("ada", "grace"):
         event = ("--event", request.envelope.id)
-        assert holdfast("seller", "reset-password", platform.shop, seller, *event, by=operator) == 0
+        assert run_as("seller", "reset-password", platform.shop, seller, *event, by=operator).exit_code == 0
     assert ACCEPTED not in withdrawal_answers(end_cooling_off(harness, seller))
     assert (
         harness.value("SELECT over_limit FROM withdrawals WHERE seller_id = :s", s=seller)
@@ -162,24 +159,23 @@ def test_destination_removal_with_a_wrong_password_seller_or_destination_is_refu
     assert withdrawal_answers(end_cooling_off(harness, seller)) == [ACCEPTED]
 
 
-def test_destination_removal_rejects_a_withdrawal_awaiting_its_password_check(harness, platform, holdfast):
+def test_destination_removal_rejects_a_withdrawal_awaiting_its_password_check(harness, platform, run_as):
     seller = harness.a_seller(platform, available=10_000)
     harness.book_withdrawals(platform.withdraws(seller, 4_000))
-    assert holdfast("seller", "destination", "remove", platform.shop, seller, "d-1") == 0
+    assert run_as("seller", "destination", "remove", platform.shop, seller, "d-1").exit_code == 0
     harness.run()
     assert withdrawal_answers(harness.emitted) == [REMOVED]
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_operator_removing_a_destination_fails_its_unsent_transfer(harness, platform, holdfast, capsys):
+def test_operator_removing_a_destination_fails_its_unsent_transfer(harness, platform, run_as):
     seller = rob(harness, platform)
     harness.execute("INSERT INTO payout_pauses VALUES (:shop, now(), 'ada', 'theft')", shop=platform.shop)
     assert withdrawal_answers(end_cooling_off(harness, seller)) == [ACCEPTED]
     for stopped in ([payout_of(harness, seller).hex], []):
-        capsys.readouterr()
-        assert holdfast("seller", "destination", "remove", platform.shop, seller, "thief", "--json") == 0
-        assert json.loads(capsys.readouterr().out)["stopped"] == stopped
-    assert holdfast("seller", "destination", "remove", platform.shop, seller, "d-9") == 1
+        removed = run_as("seller", "destination", "remove", platform.shop, seller, "thief", "--json")
+        assert removed.json["stopped"] == stopped
+    assert run_as("seller", "destination", "remove", platform.shop, seller, "d-9").exit_code == 1
     harness.execute("DELETE FROM payout_pauses")
     harness.relay()
     submit_transfers(

@@ -340,7 +340,6 @@ def test_a_known_destination_with_other_details_leaves_the_reset_open(
     assert first_answer(harness.send_seller_requests(added)) == ("seller.accepted", None)
 
 
-@pytest.mark.typed_names
 def test_two_concurrent_approvals_open_one_reset(
     harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
