@@ -55,7 +55,21 @@ def stretched_days(owner_url, started_at, midnights):
             connection.execute(f"DROP SCHEMA {SCHEMA}, {SCHEMA}_connector CASCADE")
 
 
+def _day_subtotals_view():
+    """The stored sums are of the real calendar's days, so their postings are summed again."""
+    booked_at = _moved("postings", "booked_at", "timestamptz")
+    return f"""
+        CREATE VIEW {SCHEMA}.day_subtotals AS
+        SELECT CAST(({booked_at}) AT TIME ZONE 'UTC' AS date) AS day, shop_id, currency, kind, debit, credit,
+               count(*) AS postings, sum(amount_minor) AS total_minor
+        FROM public.postings AS t WHERE xact < (SELECT day_horizon FROM public.seal)
+        GROUP BY 1, shop_id, currency, kind, debit, credit
+    """
+
+
 def _view(schema, table, columns):
+    if table == "day_subtotals":
+        return _day_subtotals_view()
     name = f"{SCHEMA}.{table}" if schema == "public" else f"{SCHEMA}_{schema}.{table}"
     moved = ", ".join(f'{_moved(table, column, type_)} AS "{column}"' for column, type_ in columns)
     # The recorded days are those of the real calendar.
