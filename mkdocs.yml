@@ -62,6 +62,7 @@ nav:
           - shops/test.md
           - shops/onboarding.md
       - Orders:
+          - shops/buyer-page.md
           - shops/change-an-order.md
           - shops/cancel-an-order.md
           - shops/late-parcel.md

@@ -19,6 +19,7 @@ def handle(event: AnyEvent) -> None:
     if event.type == "seller.accepted":
         shop.publish("order.paid", order | price | {"splits": [{"seller_id": "s-1", "amount": 1250}]})
     elif event.type == "order.held":
+        print("the buyer's page:", shop.buyer_link("o-1", problem_url="https://acme.example.com/help"))
         subprocess.run(["holdfast", "sandbox", "pay", "acme", "o-1"], check=True)  # the buyer's transfer
     elif event.type == "hold.released":
         shop.publish("withdrawal.requested", seller | price | {"withdrawal_id": "w-1"}, secrets=password)

@@ -9,6 +9,7 @@ deploy_dir=/opt/holdfast/deploy
 storage=/mnt/backup
 backup_script=/usr/local/sbin/holdfast-backup
 profile=/var/lib/holdfast-bank/profile.toml
+caddyfile=/etc/caddy/Caddyfile
 caddy_override_file=/etc/systemd/system/caddy.service.d/holdfast.conf
 # Not in the backup: a restored machine must not inherit the progress of the old one.
 progress_root=/var/lib/holdfast-machine
@@ -369,6 +370,20 @@ installed_venv() {
 write_shell_profile() {
     write_file /etc/profile.d/holdfast.sh 644 \
         <<< "export PATH=\$PATH:$venv/bin HOLDFAST_DATABASE_URL=postgresql:///holdfast?host=/run/postgresql"
+}
+
+print_caddy_log_options() {
+    cat <<'END'
+	# Caddy logs a request that fails, and the address of a buyer's page is a secret.
+	log {
+		format filter {
+			wrap json
+			fields {
+				request>uri delete
+			}
+		}
+	}
+END
 }
 
 # Writes the deployment files of $venv's release, and installs its units. Restarts nothing.

@@ -245,6 +245,7 @@ print_caddyfile() {
     cat <<END
 {
 	admin off
+$(print_caddy_log_options)
 	# Debian's Caddy 2.6.2 predates the fix for HTTP/2 Rapid Reset (CVE-2023-44487).
 	servers {
 		protocols h1
@@ -261,7 +262,7 @@ END
 
 set_up_holdfast() {
     local operators operator options=()
-    print_caddyfile | write_file /etc/caddy/Caddyfile 644
+    print_caddyfile | write_file "$caddyfile" 644
     limited 300 systemctl restart caddy
     read -ra operators <<< "$OPERATORS"
     for operator in "${operators[@]}"; do

@@ -66,6 +66,8 @@ upgrade_to() {
     step "commit-$commit" "Putting the commit into the backup" archive_commit "$commit"
 
     # The rest looks at the machine and not at the progress, because a rollback may have come between two runs.
+    show "Keeping addresses out of Caddy's log"
+    filter_caddy_log
     show "Migrating"
     as_administrator init --out "$config_dir"
     update_shell_profile
@@ -89,6 +91,20 @@ upgrade_to() {
     run_backup_job holdfast-backup-files
     sync --file-system /etc /opt
     forget_progress
+}
+
+# Adds the log options to a Caddyfile of 0.13 or earlier, which an administrator may have edited.
+filter_caddy_log() {
+    local edited
+    if grep -q 'request>uri delete' "$caddyfile"; then return 0; fi
+    edited=$(print_caddy_log_options | sed '/^\s*admin off$/r /dev/stdin' "$caddyfile")
+    if [[ $edited != *'request>uri delete'* ]] ||
+        ! caddy adapt --adapter caddyfile --config <(echo "$edited") >/dev/null; then
+        print_caddy_log_options >&2
+        fail "add the lines above to the global options in $caddyfile, restart Caddy, and run $verb again."
+    fi
+    write_file "$caddyfile" 644 <<< "$edited"
+    limited 300 systemctl restart caddy
 }
 
 print_way_back() {

@@ -7,8 +7,17 @@ from itertools import pairwise
 from pathlib import Path
 
 from holdfast.cli.contract_files import contract_files
+from holdfast.gateway import buyer_links
 from holdfast.gateway.reads import READS
-from holdfast.gateway.routes import EVENTS_PATH, KEYS_PATH, LINKS_PATH, OPENAPI_PATH, POSTED, QUERIED
+from holdfast.gateway.routes import (
+    BUYER_LINK_PATH,
+    EVENTS_PATH,
+    KEYS_PATH,
+    LINKS_PATH,
+    OPENAPI_PATH,
+    POSTED,
+    QUERIED,
+)
 from schemas.event_data import SHOP_SCOPES, EventData
 from schemas.reasons import Reason
 from schemas.seller_link_requested import SellerLinkRequested
@@ -45,6 +54,8 @@ def _routes() -> Iterator[tuple[str, str, str]]:
         yield f"[`POST {path}`]({_link(model.TYPE)})", _scopes(model.shop_scopes()), _answers(model)
     link_scopes = _scopes(SellerLinkRequested.shop_scopes())
     yield f"`POST {LINKS_PATH}`", link_scopes, "A [link](#seller-links) to the seller page."
+    buyer_link = "A [link](../shops/buyer-page.md) to the buyer's page."
+    yield f"`GET {BUYER_LINK_PATH}`", _scopes((buyer_links.SCOPE,)), buyer_link
     signed = "The answers to [events that you sign](#sign-your-own-events)."
     yield f"`POST {EVENTS_PATH}`", "the event's, on the signing key", signed
     for path, query in QUERIED.items():

@@ -58,6 +58,15 @@ def show_order(db: Connection, request: Request, _body: bytes) -> object:
     return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "ships": ships}
 
 
+def link_to_order(db: Connection, request: Request, _body: bytes) -> object:
+    """Link to the page where the buyer sees how to pay, and where their money is. It suits an email."""
+    order_id = request.path_params["id"]
+    if outbox.find_event(db, "order.paid", order_id) is None:
+        raise HTTPException(404, "no such order")
+    problem_url = f"{os.environ['SHOP_HELP_URL']}?order={order_id}"
+    return {"url": request.app.state.publisher.buyer_link(order_id, problem_url=problem_url)}
+
+
 def _lock(db: Connection, request: Request, sellers: Iterable[str]) -> Row:
     """Return the request's order, which Holdfast has not rejected and which has these sellers."""
     order = lock_order(db, request.path_params["id"])
@@ -213,6 +222,7 @@ def create_app(engine: Engine, publisher: Publisher, webhook_secret: str | None 
     routes = [
         route("POST", "/orders", check_out),
         route("GET", "/orders/{id}", show_order),
+        route("GET", "/orders/{id}/link", link_to_order),
         route("PUT", "/orders/{id}/deliveries/{seller}", confirm_delivery),
         route("PUT", "/orders/{id}/complaints/{name}", complain),
         route("PUT", "/orders/{id}/complaints/{name}/resolution", resolve),

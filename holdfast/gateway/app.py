@@ -17,6 +17,7 @@ from holdfast.gateway.openapi import openapi_document
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS
 from holdfast.gateway.routes import (
+    BUYER_LINK_PATH,
     EVENTS_PATH,
     JSON_TYPE,
     KEYS_PATH,
@@ -30,7 +31,9 @@ from holdfast.web_server import Network, is_proxy
 from infra.observability.metrics import API_REQUEST_SECONDS, API_REQUESTS, begin_at_zero
 
 _STATUSES: Final = ("200", "202", "400", "401", "403", "413", "415", "422", "429", "500", "503")
-begin_at_zero(API_REQUESTS, [*POSTED, *QUERIED, *READS, EVENTS_PATH, KEYS_PATH, LINKS_PATH], _STATUSES)
+begin_at_zero(
+    API_REQUESTS, [*POSTED, *QUERIED, *READS, EVENTS_PATH, KEYS_PATH, LINKS_PATH, BUYER_LINK_PATH], _STATUSES
+)
 _route: Final = RouteFactory(
     requests=API_REQUESTS,
     seconds=API_REQUEST_SECONDS,
@@ -56,6 +59,7 @@ def create_app(gateway: Gateway, proxies: Sequence[Network], sandbox: Mapping[st
         *(_route(path, endpoint, "POST") for path, endpoint in sandbox.items()),
         _route(EVENTS_PATH, events, "GET", "POST"),
         _route(LINKS_PATH, gateway.post_link, "POST"),
+        _route(BUYER_LINK_PATH, gateway.get_buyer_link, "GET"),
         _route(KEYS_PATH, gateway.get_keys, "GET"),
         _route(OPENAPI_PATH, get_document, "GET"),
     ]

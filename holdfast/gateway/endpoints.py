@@ -10,12 +10,13 @@ from typing import Final
 from uuid import uuid4
 
 from msgspec.json import encode
+from pydantic import HttpUrl
 from sqlalchemy import Engine
 from sqlalchemy.exc import DataError
 from starlette.requests import Request
 from starlette.responses import Response
 
-from holdfast.gateway import feed, links, messages, profile_store
+from holdfast.gateway import buyer_links, feed, links, messages, profile_store
 from holdfast.gateway.access import Access, read_bearer_key
 from holdfast.gateway.answers import EventProgress, Sent
 from holdfast.gateway.batching import Batcher
@@ -125,13 +126,17 @@ class Gateway:
             async with asyncio.timeout(DATABASE_SECONDS):
                 now = await self._access.admit_bearer(bearer, scopes)
             submission = messages.sign_event(bearer, SellerLinkRequested.TYPE, event_id, data, now)
-            if self._page_url is None:
-                raise unavailable("an operator has to set HOLDFAST_SELLERS_URL for the `api` process")
+            page_url = self._require_page_url()
             sent, known = await self._sender.submit(submission)
             progress = await self._sender.wait(sent, known)
-            return links.respond_with_link(
-                sent, known, progress, page_url=self._page_url, token=token, now=now
-            )
+            return links.respond_with_link(sent, known, progress, page_url=page_url, token=token, now=now)
+
+    async def get_buyer_link(self, request: Request) -> Response:
+        """Sign a link to the buyer's page. The order need not be booked yet."""
+        await self._admit_reader(request, (buyer_links.SCOPE,))
+        bearer = read_bearer_key(request.headers.getlist("authorization"))
+        query = messages.read_query(request, buyer_links.BuyerLinkQuery)
+        return json_response(buyer_links.make_link(bearer, query, self._require_page_url()).model_dump())
 
     async def post_signed(self, request: Request) -> Response:
         """Pass on a message that the shop has signed itself, and return its answers."""
@@ -192,6 +197,11 @@ class Gateway:
             await self._sender.require_broker()
         async with asyncio.timeout(DATABASE_SECONDS):
             return json_response(await self._own_keys.submit(None))
+
+    def _require_page_url(self) -> HttpUrl:
+        if self._page_url is None:
+            raise unavailable("an operator has to set HOLDFAST_SELLERS_URL for the `api` process")
+        return self._page_url
 
     async def _verify(self, request: Request, body: bytes, media_type: str) -> Submission:
         envelopes = messages.read_envelopes(body, media_type)

@@ -2,10 +2,10 @@
 
 import math
 import time
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from holdfast.gateway.problems import too_many, unavailable
@@ -16,23 +16,26 @@ MAX_REQUESTS: Final = 2_000
 # So that one shop whose requests wait leaves room for the others.
 MAX_REQUESTS_OF_A_SHOP: Final = 1_000
 MAX_SIGNED_BYTES: Final = 32 << 20
+_REFILL: Final = timedelta(minutes=1)
 
 
 class RateLimit:
-    """A token bucket for each authenticated shop, which refills in a minute."""
+    """A token bucket for each authenticated caller, which refills in a minute and then takes no memory."""
 
     def __init__(self, per_minute: int, what: str) -> None:
         self._per_minute = per_minute
         self._what = what
-        self._allowances: dict[str, Allowance] = {}
+        # The least recent caller first.
+        self._allowances: OrderedDict[str, Allowance] = OrderedDict()
 
-    def count(self, shop_id: str) -> None:
+    def count(self, caller: str) -> None:
         """Count a request; raises `Problem` if it exceeds the limit."""
         now = datetime.fromtimestamp(time.monotonic(), UTC)
-        allowed, allowance = allow(
-            self._allowances.get(shop_id), per_minute=self._per_minute, asked=1, now=now
-        )
-        self._allowances[shop_id] = allowance
+        before = self._allowances.pop(caller, None)
+        allowed, allowance = allow(before, per_minute=self._per_minute, asked=1, now=now)
+        self._allowances[caller] = allowance
+        while next(iter(self._allowances.values())).at < now - _REFILL:
+            self._allowances.popitem(last=False)
         if not allowed:
             seconds = math.ceil((1 - allowance.questions) * 60 / self._per_minute)
             raise too_many(f"more than {self._per_minute} {self._what} a minute", retry_seconds=seconds)

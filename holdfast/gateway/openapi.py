@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from importlib.metadata import version
 from typing import Any, Final
 
+from holdfast.gateway import buyer_links
 from holdfast.gateway.access import SIGNATURE_SECONDS
 from holdfast.gateway.feed import FeedQuery
 from holdfast.gateway.lenient import MAX_REASON_LENGTH, NO_REASON
@@ -13,6 +14,7 @@ from holdfast.gateway.reads import READS, ReadRoute
 from holdfast.gateway.resources import OrderDetails, Resource
 from holdfast.gateway.routes import (
     APPLIED_HEADER,
+    BUYER_LINK_PATH,
     EVENTS_PATH,
     IDEMPOTENCY_HEADER,
     IDEMPOTENCY_KEY_PATTERN,
@@ -114,6 +116,7 @@ def openapi_document() -> dict[str, Any]:
     paths |= {path: {"get": _read(path, route)} for path, route in READS.items()}
     paths[EVENTS_PATH] = {"get": _feed(), "post": _signed()}
     paths[LINKS_PATH] = {"post": _link()}
+    paths[BUYER_LINK_PATH] = {"get": _buyer_link()}
     paths[KEYS_PATH] = {"get": _public("get_keys", "Holdfast's public keys, as a JWK Set", _ref("KeySet"))}
     paths[OPENAPI_PATH] = {"get": _public("get_openapi", "This document", {"type": "object"})}
     return {
@@ -295,6 +298,20 @@ def _read(path: str, route: ReadRoute) -> JsonSchema:
     }
 
 
+def _buyer_link() -> JsonSchema:
+    examples = {"order_id": "o-1", "problem_url": "https://acme.example.com/orders/o-1/help"}
+    query = schema_of(buyer_links.BuyerLinkQuery, refuse_unknown=True)[0]
+    found = {"description": "The link. Keep it out of logs.", **_content(JSON_TYPE, _ref("BuyerLink"))}
+    return {
+        "operationId": "get_buyer_link",
+        "tags": ["queries"],
+        "summary": "A link to the buyer's page",
+        "description": f"{buyer_links.BuyerLink.__doc__} The key needs the scope {buyer_links.SCOPE}.",
+        "parameters": _query_parameters(query, examples),
+        "responses": {"200": found, **_problems(_OF_READS)},
+    }
+
+
 def _feed() -> JsonSchema:
     return {
         "operationId": "get_events",
@@ -437,7 +454,11 @@ def _allow_any_dispute_reason(schemas: dict[str, JsonSchema]) -> None:
 
 def _read_schemas() -> dict[str, JsonSchema]:
     schemas: dict[str, JsonSchema] = {}
-    models: list[type[Resource]] = [OrderDetails, *(route.response for route in READS.values())]
+    models: list[type[Resource]] = [
+        OrderDetails,
+        buyer_links.BuyerLink,
+        *(route.response for route in READS.values()),
+    ]
     for model in models:
         schemas[model.__name__], definitions = schema_of(model, refuse_unknown=False, refer_to=_SCHEMAS)
         schemas |= definitions

@@ -18,6 +18,7 @@ KEYS_PATH: Final = "/v1/keys"
 # With this parameter, `KEYS_PATH` fails unless the broker answers too. Relays check the API with it.
 READY_PARAMETER: Final = "ready"
 LINKS_PATH: Final = "/v1/seller-links"
+BUYER_LINK_PATH: Final = "/v1/buyer-link"
 OPENAPI_PATH: Final = "/v1/openapi.json"
 IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
 REPLAYED_HEADER: Final = "Idempotent-Replayed"

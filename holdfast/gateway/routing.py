@@ -30,6 +30,7 @@ class RouteFactory:
     unavailable_event: str
     failed_event: str
     failed_detail: str
+    show_problem: Callable[[Problem, Request], Response] = lambda problem, _request: problem.response()
 
     def route(self, path: str, endpoint: Endpoint, *methods: str) -> Route:
         async def handle(request: Request) -> Response:
@@ -45,13 +46,14 @@ class RouteFactory:
         """Run an endpoint. Logs name only the route: a request holds keys, tokens and shops' data."""
         try:
             return await endpoint(request)
-        except Problem as problem:
-            return problem.response()
+        except Problem as raised:
+            problem = raised
         except ClientDisconnect:
-            return invalid("the body is incomplete").response()
+            problem = invalid("the body is incomplete")
         except (SQLAlchemyError, ReplicaLagging, TimeoutError) as error:
             log.warning(self.unavailable_event, route=path, because=describe_failure(error))
-            return unavailable("the database is unavailable").response()
+            problem = unavailable("the database is unavailable")
         except Exception:
             log.exception(self.failed_event, route=path)
-            return Problem(HTTPStatus.INTERNAL_SERVER_ERROR, self.failed_detail).response()
+            problem = Problem(HTTPStatus.INTERNAL_SERVER_ERROR, self.failed_detail)
+        return self.show_problem(problem, request)

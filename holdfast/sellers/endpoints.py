@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
@@ -35,22 +34,6 @@ _AUTHORIZATION: Final = re.compile(r"Bearer ([!-~]{1,256})")
 # The longest `new_passkey`, once sealed, and the longest `passkey_signature` take 10 KiB together.
 _MAX_BODY_BYTES: Final = 16 * 1024
 _READING_THREADS: Final = 3
-_LIMIT_MEMORY_SECONDS: Final = 600
-
-
-class _SellerRate:
-    """Each seller's rate limit. It starts afresh at intervals, so that past visitors take no memory."""
-
-    def __init__(self, per_minute: int) -> None:
-        self._per_minute = per_minute
-        self._limit = RateLimit(per_minute, "requests")
-        self._since = time.monotonic()
-
-    def count(self, link: LiveLink) -> None:
-        if time.monotonic() - self._since > _LIMIT_MEMORY_SECONDS:
-            self._limit = RateLimit(self._per_minute, "requests")
-            self._since = time.monotonic()
-        self._limit.count(f"{link.shop_id}/{link.seller_id}")
 
 
 class SellerPage:
@@ -69,8 +52,8 @@ class SellerPage:
         self._engine = engine
         self._key = key
         self._sender = Sender(settings, lookups, publisher, requests.FIELDS)
-        self._read_rate = _SellerRate(READS_PER_MINUTE)
-        self._send_rate = _SellerRate(SENDS_PER_MINUTE)
+        self._read_rate = RateLimit(READS_PER_MINUTE, "requests")
+        self._send_rate = RateLimit(SENDS_PER_MINUTE, "requests")
         self._in_progress = InProgress()
         # Links have a thread of their own, so that a long statement delays no withdrawal.
         self._link_thread = ThreadPoolExecutor(1, "links")
@@ -79,7 +62,7 @@ class SellerPage:
     async def get(self, view: Callable[[Visit], Response], request: Request) -> Response:
         """Show a view of the link's seller, from one snapshot of the primary."""
         link, now = await self._admit(request)
-        self._read_rate.count(link)
+        self._read_rate.count(f"{link.shop_id}/{link.seller_id}")
 
         def read() -> Response:
             with store.snapshot(self._engine) as connection:
@@ -102,7 +85,7 @@ class SellerPage:
         # Read first, because the link may end while a slow client sends the body.
         body = await messages.read_body(request, _MAX_BODY_BYTES)
         link, now = await self._admit(request)
-        self._send_rate.count(link)
+        self._send_rate.count(f"{link.shop_id}/{link.seller_id}")
         event = requests.read_request(body, link.seller_id)
         signer = BearerKey(link.shop_id, self._key)
         with self._in_progress.one(link.shop_id):

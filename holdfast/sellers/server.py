@@ -1,4 +1,4 @@
-"""The `sellers` process: the seller page, and the scheduler of payouts."""
+"""The `sellers` process: the seller page, the buyer's page, and the scheduler of payouts."""
 
 import threading
 from dataclasses import replace
@@ -9,6 +9,7 @@ from starlette.types import ASGIApp
 
 from holdfast.gateway.process import Resources, Service, run
 from holdfast.sellers.app import create_app
+from holdfast.sellers.buyer_page.app import add_buyer_page
 from holdfast.sellers.endpoints import SellerPage
 from holdfast.sellers.scheduler import run_scheduler
 from holdfast.web_protection import check_exposure
@@ -48,6 +49,6 @@ def _configure(settings: Settings) -> Service:
         page = SellerPage(
             settings=settings, engine=given.engine, lookups=given.lookups, publisher=given.publisher, key=key
         )
-        return create_app(page, exposure)
+        return add_buyer_page(create_app(page, exposure), given.engine, exposure)
 
     return Service(listener, create, lambda url: log.info("sellers_listening", url=url))

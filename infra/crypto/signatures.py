@@ -299,7 +299,7 @@ class _Signatures:
         """Yield the keys that verify a signature, `first_key` first; stop after `MAX_CHECKS` attempts."""
         for key, raw in islice(self._attempts(keys, first_key), MAX_CHECKS):
             is_hmac = key.scheme is Scheme.HMAC_SHA256
-            if self._is_hmac(key, signed) if is_hmac else _is_signed(key, raw, signed):
+            if self._is_hmac(key, signed) if is_hmac else is_signed(key.material, raw, signed):
                 yield key
 
     def _attempts(
@@ -333,8 +333,9 @@ class _Signatures:
         )
 
 
-def _is_signed(key: VerifyingKey, signature: bytes, signed: bytes) -> bool:
-    public_key = _public_key(key.material)
+def is_signed(raw_public_key: bytes, signature: bytes, signed: bytes) -> bool:
+    """Return whether an Ed25519 signature of 64 bytes is valid."""
+    public_key = _public_key(raw_public_key)
     if public_key is None:
         return False
     try:

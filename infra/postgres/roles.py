@@ -346,7 +346,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_BOOKS,
         **_PAYMENT_INSTRUCTIONS,
     },
-    # Serves the seller page. Like `api`, it writes nothing.
+    # Serves the seller page and the buyer's page. Like `api`, it writes nothing.
     "sellers": {
         **dict.fromkeys(("alembic_version", "deployment", "seal", "shops", "inbox", "events"), "r"),
         **dict.fromkeys(("seller_links", "withdrawal_terms", "withdrawal_limits"), "r"),
@@ -355,6 +355,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         # For the scheduler, which sends nothing during a recovery.
         **dict.fromkeys(("payout_schedules", "payout_pauses", "open_data_losses", "replays"), "r"),
         **_BOOKS,
+        **_PAYMENT_INSTRUCTIONS,
     },
     "relay": {
         **_ALL_WORKERS,
@@ -484,6 +485,10 @@ _PUBLIC_HALVES: Final = {
 _REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
 # Enough to find the postings of a refund that went back in several transfers.
 _REFUND_RETURNS: Final = {"credit_returns": ("return_id", "refund_key")}
+# Also enough to say how much of a buyer's transfer went back.
+_RETURNED_AMOUNTS: Final = {
+    "credit_returns": (*_REFUND_RETURNS["credit_returns"], "credit_id", "amount_minor", "state")
+}
 # Enough to tell a buyer's dispute from a card case's freeze, without the complaint.
 _FREEZES: Final = {
     "disputes": (
@@ -511,7 +516,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
             "shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at",
             "is_by_operators",
         ),
-        "credit_returns": ("return_id", "credit_id", "refund_key", "amount_minor", "state"),
+        **_RETURNED_AMOUNTS,
         **_REPEATS,
         **_PUBLIC_HALVES,
     },
@@ -529,7 +534,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "password_attempts": (*_REPEATS["password_attempts"], "shop_id", "seller_id", "purpose"),
         **_FREEZES,
         **_PUBLIC_HALVES,
-        **_REFUND_RETURNS,
+        **_RETURNED_AMOUNTS,
     },
     "bank": {"providers": ("payer_account",)},
     "relay": {"proposals": ("proposal_id", "proposed_by")},

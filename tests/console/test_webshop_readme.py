@@ -6,11 +6,13 @@ import re
 import subprocess
 from contextlib import ExitStack
 
+import httpx
 import pytest
 
 from holdfast.sandbox.installation import Installation
 from holdfast.sandbox.ports import choose_ports
 from tests.console.seller_browser import Phone
+from tests.workflow_support.buyer_page import Part
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import PASSWORD
 from tests.workflow_support.system import CHECKOUT
@@ -93,6 +95,8 @@ def test_readme_steps_complete_a_payout_a_refund_and_disputes(tmp_path, open_tab
             json.loads(output)["pay_to"] for output in printed.values() if "pay_to" in (output or "")
         )
         assert (pay_to["iban"], pay_to["amount"]) == ("NL41MOCK0000000001", 1_000)
+        link = json.loads(shell.type(f"curl --noproxy '*' 127.0.0.1:{port}/orders/o-2/link"))["url"]
+        assert Part.of(httpx.get(link, trust_env=False)).stage == "released"
         sellers = f"curl --noproxy '*' 127.0.0.1:{port}/sellers"
         phone = Phone(open_tab, *json.loads(shell.type(f"{sellers}/A/link -X POST"))["url"].split("/#"))
         enrol_and_withdraw(phone, "63")

@@ -10,6 +10,7 @@ import psycopg
 
 from holdfast.sandbox.ports import choose_ports
 from holdfast.sellers.app import create_app
+from holdfast.sellers.buyer_page.app import add_buyer_page
 from holdfast.sellers.endpoints import SellerPage
 from holdfast.web_protection import check_exposure
 from holdfast.web_server import Listener, listening
@@ -65,7 +66,8 @@ def serving_page(database_url, broker_url):
             publisher=publisher,
             key=read_page_key(_new_seed()),
         )
-        app = create_app(page, check_exposure(listener, None, None))
+        exposure = check_exposure(listener, None, None)
+        app = add_buyer_page(create_app(page, exposure), engine, exposure)
         with listening(app, listener, drain_seconds=1) as (url, _):
             yield url
     publisher.close()

@@ -48,6 +48,7 @@ PATHS = {
     # The main paths through the pages in a browser, and through an installed package.
     "smoke": (
         "console/test_adding_statements.py",
+        "console/test_buyer_screens.py",
         "console/test_in_a_browser.py",
         "console/test_seller_journey.py",
         "install/test_locked_wheel.py",

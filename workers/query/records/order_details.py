@@ -3,7 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
@@ -92,6 +93,13 @@ class UnappliedPayment:
     returned: int
 
 
+class Deducted(NamedTuple):
+    """What the buyer got back beyond the shop's declared refunds; minor units."""
+
+    provider_refunded: int
+    charged_back: int
+
+
 @dataclass(frozen=True, slots=True)
 class OrderDetails(OrderContent):
     """
@@ -114,20 +122,27 @@ class OrderDetails(OrderContent):
 def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -> OrderDetails:
     """Return the details of an order that exists."""
     order = connection.execute(_ORDER, {"shop": shop_id, "order": order_id}).one()._asdict()
-    payment = {"payment": order.pop("payment_id")}
+    payment_id = order.pop("payment_id")
     order["disputes"] = DISPUTES.find(connection, order["disputes"], ListFilter())
-    cases = find_cases(connection, [*payment.values()]) if order.pop("has_notices") else {}
-    order["cases"] = [describe_case(case) for case in cases.get(payment["payment"], ())]
-    holds = connection.execute(_HOLDS, payment).all()
+    cases = find_cases(connection, [payment_id]) if order.pop("has_notices") else {}
+    order["cases"] = [describe_case(case) for case in cases.get(payment_id, ())]
+    holds = connection.execute(_HOLDS, {"payment": payment_id}).all()
     return OrderDetails(
         **order,
-        **connection.execute(_DEDUCTED, payment).one()._asdict(),
+        **read_deducted(connection, payment_id)._asdict(),
         fees={hold.seller_id: _commission_minor(hold) for hold in holds},
         net_fees={hold.seller_id: int(hold.net_fee_minor) for hold in holds},
-        unapplied_payments=[
-            UnappliedPayment(**row._asdict()) for row in connection.execute(_UNAPPLIED, payment)
-        ],
+        unapplied_payments=find_unapplied_payments(connection, payment_id),
     )
+
+
+def read_deducted(connection: Connection, payment_id: UUID) -> Deducted:
+    return Deducted(**connection.execute(_DEDUCTED, {"payment": payment_id}).one()._asdict())
+
+
+def find_unapplied_payments(connection: Connection, payment_id: UUID) -> list[UnappliedPayment]:
+    rows = connection.execute(_UNAPPLIED, {"payment": payment_id})
+    return [UnappliedPayment(**row._asdict()) for row in rows]
 
 
 def _commission_minor(hold: Row[Any]) -> int:

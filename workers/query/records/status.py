@@ -46,7 +46,11 @@ from ledger.waiting import (
     why_unbacked,
     why_withdrawal_waits,
 )
-from workers.escrow.holds.release_conditions_store import is_backed_sql, period_start_sql
+from workers.escrow.holds.release_conditions_store import (
+    is_backed_sql,
+    must_start_period_sql,
+    period_start_sql,
+)
 from workers.escrow.interruptions.decisions import Cause, DelayCause
 from workers.escrow.interruptions.proposal_store import open_proposal_sql
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
@@ -68,6 +72,9 @@ _OVERDUE_SECONDS: Final = 900
 _UNMATCHED_SECONDS: Final = 60
 _HAS_OTHER_PAYMENT: Final = has_line_in_review_sql("p", "l.kind = 'payment'")
 _DEADLINE: Final = period_start_sql("h", "h.release_at")
+_AWAITS_FUNDING: Final = must_start_period_sql(
+    "h", "coalesce((SELECT funded_at FROM payments WHERE payment_id = h.payment_id), 'infinity')"
+)
 # After its deadline, a hold from before 0.13 gets a new period only if it was postponed.
 _AWAITS_DELIVERY: Final = f"""(
     {is_open_hold_sql("h")} AND h.delivery_days IS NOT NULL AND h.delivered_at IS NULL
@@ -150,6 +157,8 @@ class HoldStatus:
     freezes: Sequence[Freeze] = ()
     # The open proposal to refund that keeps it from being released.
     proposal_id: int | None = None
+    # Its period starts at funding, and has not started yet, so `release_at` will move.
+    awaits_funding: bool = False
 
     @property
     def awaits_delivery(self) -> bool:
@@ -388,7 +397,8 @@ def _find_holds(
                    {_AWAITS_DELIVERY} AS awaits_delivery, {_DEADLINE} AS deadline, h.protection_days,
                    h.postponed_until > h.held_at + make_interval(secs => h.delivery_days * h.day_seconds)
                        IS TRUE AS is_postponed,
-                   {awaits_delivery_sql("h")} AS lacks_required_delivery
+                   {awaits_delivery_sql("h")} AS lacks_required_delivery,
+                   {_AWAITS_FUNDING} AS awaits_funding
             FROM holds AS h
             CROSS JOIN LATERAL (
                 SELECT CASE WHEN {is_open_hold_sql("h")} THEN {due_at_sql("h")} ELSE h.release_at END AS at
@@ -457,6 +467,7 @@ def _order_status(
             delivery=_awaited_delivery(row),
             freezes=freezes.get(row.hold_id, ()),
             proposal_id=row.proposal_id,
+            awaits_funding=row.awaits_funding,
         )
         for row in rows
     )

@@ -1,7 +1,9 @@
 """Where a buyer pays an unfunded transfer order, how much, and with which reference. Read-only."""
 
 from collections.abc import Collection
-from typing import Any, Final
+from datetime import datetime
+from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
@@ -65,6 +67,26 @@ def due_sql(p: str) -> str:
           AND coalesce(owner.shop_id = {p}.shop_id, {_accepts_unassigned_sql(p)}))"""
     unsent = unsent_refunds_sql(p)
     return f"CAST({p}.amount_minor - coalesce({unsent}, 0) - coalesce({credited}, 0) AS bigint)"
+
+
+class Due(NamedTuple):
+    """What a buyer has yet to transfer, and by when; `expires_at` is None if the order does not expire."""
+
+    amount_minor: int
+    expires_at: datetime | None
+
+
+def read_due(connection: Connection, payment_id: UUID) -> Due:
+    """Return what is due for an unpaid transfer order, whether or not it has instructions."""
+    row = connection.execute(
+        text(f"""
+            SELECT {due_sql("p")} AS amount_minor,
+                   CASE WHEN {lacks_timely_credit_sql("p")} THEN {deadline_sql("p")} END AS expires_at
+            FROM payments AS p WHERE payment_id = :payment
+        """),
+        {"payment": payment_id},
+    ).one()
+    return Due(**row._asdict())
 
 
 def find_payment_instructions(

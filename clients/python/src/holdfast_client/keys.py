@@ -23,6 +23,8 @@ StrPath = str | os.PathLike[str]
 _HMAC_PREFIX = "whsec_"
 _HMAC_BYTES = range(24, 65)
 _SEED_BYTES = 32
+_KEY_HINT_BYTES = 4
+_BUYER_LINK_PREFIX = b"holdfast buyer link\n"
 _SHOP_ID = re.compile(r"[a-z0-9-]{1,64}")
 # The seed is in base64 or base64url, with or without its padding.
 _API_KEY = re.compile(r"hf_(?P<shop>[a-z0-9-]{1,64})_(?P<seed>[\w+/-]{43})=?", re.ASCII)
@@ -85,6 +87,16 @@ class SigningKey:
         if isinstance(self._key, bytes):
             raise BadKey("an HMAC secret has no public key")
         return base64.b64encode(self._key.public_key().public_bytes_raw()).decode()
+
+    def sign_buyer_link(self, content: bytes) -> bytes:
+        """Return the start of the public key, and a signature that is valid for no event."""
+        if isinstance(self._key, bytes):
+            raise BadKey(
+                "a buyer's link needs an Ed25519 or API key, because the page cannot verify an HMAC secret:"
+                " create one with `python -m holdfast_client keygen`, and have it registered"
+            )
+        key_hint = self._key.public_key().public_bytes_raw()[:_KEY_HINT_BYTES]
+        return key_hint + self._key.sign(_BUYER_LINK_PREFIX + content)
 
     def sign(self, message_id: str, timestamp: int, body: bytes) -> dict[str, str]:
         """Return the three signature headers of a message."""

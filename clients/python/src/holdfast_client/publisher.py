@@ -13,7 +13,7 @@ from holdfast_client.event_types import AnyEvent
 from holdfast_client.events import SellerLink
 from holdfast_client.keys import SigningKey, StrPath
 from holdfast_client.lenient import Id
-from holdfast_client.links import LinkRequest
+from holdfast_client.links import LinkRequest, make_buyer_link
 from holdfast_client.ordered_pool import OrderedPool
 from holdfast_client.outgoing import Outgoing, Sender, check_id
 from holdfast_client.per_process import PerProcess
@@ -55,7 +55,7 @@ class Publisher:
             key: a `SigningKey`, or the path of its file, which is read only once.
             holdfast_keys: the file from `holdfast keys public --json`; it may be replaced while running.
             api_url: the HTTP API's address, for `request` and `create_seller_link`.
-            page_url: the seller page's address, for `create_seller_link`.
+            page_url: the pages' address, for `create_seller_link` and `buyer_link`.
             reference_prefix: the shop's prefix, for orders without a `bank_reference`.
             timeout_seconds: how long each call keeps trying.
 
@@ -68,6 +68,7 @@ class Publisher:
         self._api = Api(api_url, timeout_seconds=timeout_seconds) if api_url else None
         if self._broker is None:
             self._require_api("a shop without broker_url")
+        self._shop = shop
         self._page_url = page_url
         self._timeout_seconds = timeout_seconds
         # Not the loop's own executor, and separate ones: slow answers must not delay a checkout.
@@ -145,6 +146,30 @@ class Publisher:
             ValueError: the id is malformed, or the shop has no prefix of at most 8 letters and digits.
         """
         return self._sender.reference(check_id("order_id", order_id))
+
+    def buyer_link(self, order_id: Id, *, problem_url: str, locale: str | None = None) -> str:
+        """
+        Return the address of the buyer's page for an order, which may come later. No server is asked.
+
+        The link works until the key is revoked. The key needs the scope `orders`.
+
+        Args:
+            order_id: the order, which anybody with the link can see.
+            problem_url: your https address to which "Report a problem" leads.
+            locale: the page's language, such as `de`; by default the browser's.
+
+        Raises:
+            ValueError: an argument is malformed, or there is no `page_url`.
+            BadKey: the shop's key is an HMAC secret, which the page cannot verify.
+        """
+        return make_buyer_link(
+            self._sender.key,
+            shop=self._shop,
+            order_id=check_id("order_id", order_id),
+            page_url=self._page_url,
+            problem_url=problem_url,
+            locale=locale,
+        )
 
     def publish(
         self,

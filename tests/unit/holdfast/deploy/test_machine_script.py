@@ -37,6 +37,7 @@ storage=$PWD/storage
 profile=$PWD/profile.toml
 broker_users_file=$PWD/users.json
 updates_file=$PWD/updates.conf
+caddyfile=$PWD/Caddyfile
 caddy_override_file=$PWD/caddy.conf
 alerts_file=$PWD/alerts.env
 settings_file=$PWD/machine.conf
@@ -191,6 +192,25 @@ def test_broker_admin_password_is_passed_by_temporary_file_not_as_an_argument(fu
 def test_caddy_serves_only_http_1(functions):
     caddyfile = functions.call("DOMAIN=shop.test; print_caddyfile").stdout
     assert re.findall(r"protocols (.*)", caddyfile) == ["h1"]
+
+
+def test_upgrade_gives_an_older_caddyfile_the_log_filter_of_a_new_one_once(functions):
+    new = functions.call("DOMAIN=shop.test; print_caddyfile").stdout
+    options = functions.call("print_caddy_log_options").stdout
+    assert "request>uri delete" in options
+    caddyfile = functions.folder / "Caddyfile"
+    caddyfile.write_text(new.replace(options, ""))
+    upgraded = functions.call("caddy() { :; }; filter_caddy_log; filter_caddy_log", "upgrade")
+    assert caddyfile.read_text() == new
+    assert upgraded.stdout == "systemctl restart caddy\n"
+
+
+def test_upgrade_leaves_a_caddyfile_that_the_log_filter_would_break(functions):
+    caddyfile = functions.folder / "Caddyfile"
+    caddyfile.write_text("{\n\tadmin off\n\tlog\n}\n")
+    refused = functions.call("caddy() { false; }; filter_caddy_log", "upgrade")
+    assert "add the lines above to the global options" in refused.stderr
+    assert caddyfile.read_text() == "{\n\tadmin off\n\tlog\n}\n"
 
 
 @pytest.mark.parametrize("verb", ["install", "upgrade", "restore"])

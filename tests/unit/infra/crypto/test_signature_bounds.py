@@ -9,7 +9,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from nacl.signing import SigningKey, VerifyKey
 
-from infra.crypto.signatures import MAX_CHECKS, Scheme, Signer, VerifyingKey, _is_signed
+from infra.crypto.signatures import MAX_CHECKS, Scheme, Signer, VerifyingKey, is_signed
 from schemas.envelope import SIGNATURE_HEADER
 from tests.unit.infra.crypto.signing_support import (
     BODY,
@@ -49,12 +49,12 @@ EIGHT_KEYS = [
 def counted_checks(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[bytes]]:
     checked: list[bytes] = []
 
-    def count(key: VerifyingKey, signature: bytes, signed: bytes) -> bool:
-        checked.append(key.material)
-        return _is_signed(key, signature, signed)
+    def count(key: bytes, signature: bytes, signed: bytes) -> bool:
+        checked.append(key)
+        return is_signed(key, signature, signed)
 
     with monkeypatch.context() as patched:
-        patched.setattr("infra.crypto.signatures._is_signed", count)
+        patched.setattr("infra.crypto.signatures.is_signed", count)
         yield checked
 
 
