@@ -1555,7 +1555,7 @@ CREATE TABLE public.bounds (
     amount_minor bigint NOT NULL,
     per_day_minor bigint NOT NULL,
     CONSTRAINT bounds_amounts_check CHECK (((amount_minor >= 0) AND (per_day_minor >= 0))),
-    CONSTRAINT bounds_kind_check CHECK ((kind = ANY (ARRAY['claims'::text, 'refunds'::text, 'adoptions'::text, 'assignments'::text])))
+    CONSTRAINT bounds_kind_check CHECK ((kind = ANY (ARRAY['claims'::text, 'refunds'::text, 'adoptions'::text, 'assignments'::text, 'decisions'::text])))
 );
 
 CREATE TABLE public.card_adjustments (
@@ -2635,7 +2635,7 @@ CREATE TABLE public.proposals (
     exit_code smallint,
     printed text,
     complained text,
-    CONSTRAINT proposals_content_check CHECK ((length((content)::text) <= 65536)),
+    CONSTRAINT proposals_content_check CHECK ((length((content)::text) <= 1048576)),
     CONSTRAINT proposals_state_check CHECK ((state = ANY (ARRAY['given'::text, 'proposed'::text, 'approved'::text, 'done'::text, 'refused'::text, 'rejected'::text, 'repeated'::text]))),
     CONSTRAINT proposals_two_logins_check CHECK (((decided_login <> proposed_login) OR (state <> ALL (ARRAY['approved'::text, 'done'::text]))))
 );
@@ -4555,6 +4555,8 @@ CREATE INDEX operator_actions_card_refunds_idx ON public.operator_actions USING 
 CREATE INDEX operator_actions_claim_id_idx ON public.operator_actions USING btree (((details ->> 'claim_id'::text)));
 
 CREATE INDEX operator_actions_credit_id_idx ON public.operator_actions USING btree (((details ->> 'credit_id'::text)));
+
+CREATE INDEX operator_actions_decided_alone_idx ON public.operator_actions USING btree (operator, acted_at) WHERE ((details ->> 'limit_used'::text) IS NOT NULL);
 
 CREATE INDEX operator_actions_in_full_idx ON public.operator_actions USING btree (acted_at) WHERE (action = 'audited_in_full'::text);
 

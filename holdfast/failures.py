@@ -115,6 +115,8 @@ def _refusal_of_database(error: SQLAlchemyError, cause: BaseException | None) ->
                     " target_session_attrs=read-write"
                 ),
             )
+        case postgres_errors.ProgramLimitExceeded():
+            found = "cannot store a value of that size", "shorten the command's longest name or text"
         case postgres_errors.DiskFull():
             found = f"is out of disk space ({said})", "add disk space"
         case postgres_errors.InsufficientPrivilege():

@@ -22,11 +22,13 @@ class BoundKind(StrEnum):
     REFUNDS = "refunds"
     ADOPTIONS = "adoptions"
     ASSIGNMENTS = "assignments"
+    DECISIONS = "decisions"
+    """Refunds and resolutions on a shop's behalf. Its daily total is by operator, and it has no default."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """Limits in minor units: per action, and per kind, seller and UTC day."""
+    """Limits in minor units: per action, and per UTC day for each seller or, for decisions, each operator."""
 
     amount_minor: int = 0
     per_day_minor: int = 0
@@ -35,12 +37,13 @@ class Bound:
         return {"amount": self.amount_minor, "per_day": self.per_day_minor}
 
 
-def find_bound(connection: Connection, kind: BoundKind, currency: str) -> Bound:
+def find_bound(connection: Connection, kind: BoundKind, currency: str, *, lock: bool = False) -> Bound:
     """Return the approval limit of a currency; 0 if none is set."""
     query = select(bounds.c.amount_minor, bounds.c.per_day_minor).where(
         bounds.c.kind == kind.value, bounds.c.currency.in_([currency, _ANY_CURRENCY])
     )
-    row = connection.execute(query.order_by(bounds.c.currency == _ANY_CURRENCY)).first()
+    query = query.order_by(bounds.c.currency == _ANY_CURRENCY)
+    row = connection.execute(query.with_for_update() if lock else query).first()
     return Bound() if row is None else Bound(**row._asdict())
 
 
@@ -71,9 +74,10 @@ def write_bound(connection: Connection, kind: BoundKind, currency: str, bound: B
 
 
 def insert_default_bounds(connection: Connection, limit_minor: int) -> None:
-    """Set one limit for every kind and currency that has none."""
+    """Set one limit for every currency that has none, in every kind except decisions."""
     limit = asdict(Bound(limit_minor, limit_minor))
-    rows = [{"kind": kind.value, "currency": _ANY_CURRENCY, **limit} for kind in BoundKind]
+    kinds = [kind for kind in BoundKind if kind is not BoundKind.DECISIONS]
+    rows = [{"kind": kind.value, "currency": _ANY_CURRENCY, **limit} for kind in kinds]
     connection.execute(insert(bounds).values(rows).on_conflict_do_nothing())
 
 

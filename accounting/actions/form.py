@@ -49,5 +49,5 @@ class Form:
 
 
 def list_lines(text: str) -> list[str]:
-    """Return the distinct values of a field that takes one on each line."""
-    return [*dict.fromkeys(filter(None, map(str.strip, text.splitlines())))]
+    """Return the distinct values of a field that takes one on each line; an id keeps its spaces."""
+    return [*dict.fromkeys(filter(None, text.splitlines()))]

@@ -11,7 +11,7 @@ class Role(StrEnum):
     """An operator's role."""
 
     SUPPORT = "support"
-    """May read, stop and propose."""
+    """May read, stop and propose, and refund or resolve alone within the limit for decisions."""
     FINANCE = "finance"
     """May propose and approve money movements."""
     ADMIN = "admin"
@@ -88,6 +88,8 @@ class Policy:
     area: Area = Area.MONEY
     uses: Resource = Resource.DATABASE
     second_call: SecondCall | None = None
+    support_uses_limit: bool = False
+    """Whether `support` may run it alone within its approval limit, and not only the roles of its area."""
     opens_old_database: bool = False
     """Whether it also runs on a database that is too old for other commands, because finalizing needs it."""
     remark: str = ""
@@ -102,6 +104,12 @@ class Policy:
         """Whether an operator with these roles may run or propose the command. Every operator may stop."""
         allowed = Role if self.approval is Approval.STOP else (Role.SUPPORT, *self.area.value)
         return any(role in roles for role in allowed)
+
+    def may_act_alone(self, roles: Collection[str]) -> bool:
+        """Whether an operator with these roles needs no approver, unless the command itself requires one."""
+        if self.approval is Approval.TWO_CALLS or self.support_uses_limit:
+            return self.may_request(roles)
+        return any(role in roles for role in self.area.value)
 
     @property
     def words(self) -> str:

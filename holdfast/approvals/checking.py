@@ -32,8 +32,7 @@ def choose_rule(policy: Policy, actor: Actor, roles: Collection[str]) -> Rule:
     """Return when this operator's request needs an approver; refuse one that they may not even propose."""
     if not policy.may_request(roles):
         raise lacks_role(policy, actor)
-    has_role = any(role in roles for role in policy.area.value)
-    return Rule.AS_REQUIRED if has_role or policy.approval is Approval.TWO_CALLS else Rule.ALWAYS
+    return Rule.AS_REQUIRED if policy.may_act_alone(roles) else Rule.ALWAYS
 
 
 def lacks_role(policy: Policy, actor: Actor) -> CommandFailed:

@@ -12,9 +12,11 @@ from accounting.actions.command import Content
 from accounting.actions.context import Effect
 from accounting.actions.policy import Actor, Role, SecondCall
 from accounting.actions.store import call
+from accounting.errors import BadUsage
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.namespace import per_installation, schema_of
 from infra.postgres.states import ProposalState
+from infra.postgres.tables.approvals import MAX_REQUEST_CHARACTERS
 
 # The requests that only ask what another would lead to. No list shows them.
 CHECK: Final = "proposal check"
@@ -106,10 +108,28 @@ def find_rules(connection: Connection) -> Rules:
     return Rules(row.production, row.alone)
 
 
+def _require_storable(content: Content) -> None:
+    # As PostgreSQL prints `jsonb`.
+    length = len(json.dumps(content, ensure_ascii=False))
+    if length <= MAX_REQUEST_CHARACTERS:
+        return
+    longest = max(content, key=lambda option: len(str(content[option])))
+    raise BadUsage(
+        f"--{longest.replace('_', '-')} is too long: the request has {length:,} characters, and can have"
+        f" {MAX_REQUEST_CHARACTERS:,}. Shorten it, or divide a list between several commands"
+    )
+
+
 def insert_request(
     connection: Connection, command: str, content: Content, *, sealed: bytes | None, why: str, as_json: bool
 ) -> int:
-    """Submit a request and return its id."""
+    """
+    Submit a request and return its id.
+
+    Raises:
+        BadUsage: its options are too long to store.
+    """
+    _require_storable(content)
     notify_on_commit(connection)
     return int(
         call(

@@ -167,6 +167,11 @@ def as_text(value: object) -> object:
     return printable(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 
+def show_spaces(id_: str) -> str:
+    """Make the spaces of an id visible if a page would hide one, as in `o-1␣`."""
+    return id_ if id_ == " ".join(id_.split()) else id_.replace(" ", "␣")
+
+
 def url(path: str, /, **parameters: object) -> str:
     """Build a link. Ids go into the query, because they may contain slashes and dots."""
     query = urlencode({name: value for name, value in parameters.items() if value not in {None, ""}})

@@ -42,8 +42,12 @@ log = structlog.get_logger(__name__)
 _LimitOf = Callable[[Request], FileLimit | None]
 
 MAX_FORM_BYTES: Final = 16 * 1024
-# A dispute has a field for each seller of its order.
 _MAX_FIELDS: Final = 500
+# For a command's form, which may list 500 orders or have a checkbox for each payment of a file.
+MAX_LONG_FORM_BYTES: Final = 1 << 20
+_TOO_MANY: Final = f"The form is larger than {MAX_LONG_FORM_BYTES >> 20} MiB. Send fewer items at a time."
+# Each takes at least four bytes.
+_MAX_LONG_FORM_FIELDS: Final = MAX_LONG_FORM_BYTES // 4
 _TOO_LONG: Final = "The form is too long. Shorten its text."
 _NOT_VALID: Final = "The request is not valid. Start again from the menu."
 _FILTERS: Final = (
@@ -245,10 +249,13 @@ def page(
     method: str = "GET",
     *,
     file_limit: _LimitOf | None = None,
+    is_long: bool = False,
     form_at: Callable[[Call], str] | None = None,
 ) -> Route:
     """
     Route a page that needs a login, and a CSRF token if it is a form; `file_limit` allows a file.
+
+    With `is_long`, a logged-in operator's form may have `MAX_LONG_FORM_BYTES`.
 
     `form_at` gives the page that has the form, to which an operator whose session has ended returns. A form
     with a `token`, which is new each time that it is shown, is handled once however often it is sent.
@@ -272,7 +279,7 @@ def page(
             visit.require_token(visit.session.csrf)
         return _showing_errors(partial(_handle_once, handle) if "token" in call.form else handle, visit)
 
-    return public_page(path, authenticate, method, file_limit=file_limit)
+    return public_page(path, authenticate, method, file_limit=file_limit, is_long=is_long)
 
 
 def _ask_to_log_in(call: Call, form_at: Callable[[Call], str] | None) -> Response:
@@ -299,7 +306,12 @@ def _handle_once(handle: Callable[[Visit], Response], visit: Visit) -> Response:
 
 
 def public_page(
-    path: str, handle: Callable[[Call], Response], method: str = "GET", *, file_limit: _LimitOf | None = None
+    path: str,
+    handle: Callable[[Call], Response],
+    method: str = "GET",
+    *,
+    file_limit: _LimitOf | None = None,
+    is_long: bool = False,
 ) -> Route:
     """Route a page that needs no login. The handler runs in a thread."""
 
@@ -308,7 +320,7 @@ def public_page(
         try:
             call = Call(console, request, _parse(request.scope["query_string"]), {})
             if method == "POST":
-                call = await _with_form(call, file_limit(request) if file_limit else None)
+                call = await _with_form(call, file_limit(request) if file_limit else None, is_long=is_long)
         except PageError as error:
             return show_error(Call(console, request, {}, {}), error)
         except ClientDisconnect:
@@ -338,15 +350,18 @@ def _showing_errors[CallT: Call](handle: Callable[[CallT], Response], call: Call
         return show_error(call, PageError(message, HTTPStatus.SERVICE_UNAVAILABLE))
 
 
-async def _with_form(call: Call, file_limit: FileLimit | None) -> Call:
+async def _with_form(call: Call, file_limit: FileLimit | None, *, is_long: bool) -> Call:
     request = call.request
     content_type = request.headers.get("content-type", "")
-    if file_limit is None or not is_multipart(content_type):
+    if not (file_limit if is_multipart(content_type) else is_long):
         body = await _read_body(request, MAX_FORM_BYTES, _TOO_LONG)
         return replace(call, form=_parse(body))
     # Only operators may fill the console's memory. Anyone else is sent to the login page.
     if not call.console.sessions.exists(call.cookie("session")):
         return call
+    if file_limit is None or not is_multipart(content_type):
+        body = await _read_body(request, MAX_LONG_FORM_BYTES, _TOO_MANY)
+        return replace(call, form=_parse(body, max_fields=_MAX_LONG_FORM_FIELDS))
     too_large = f"The file is larger than {file_limit.max_bytes >> 20} MiB: {file_limit.remedy}."
     body = await _read_body(request, file_limit.max_bytes + MAX_FORM_BYTES, too_large)
     try:
@@ -367,9 +382,9 @@ async def _read_body(request: Request, max_bytes: int, refusal: str) -> bytes:
     return bytes(body)
 
 
-def _parse(encoded: bytes) -> dict[str, str]:
+def _parse(encoded: bytes, *, max_fields: int = _MAX_FIELDS) -> dict[str, str]:
     try:
-        pairs = parse_qsl(encoded.decode(), errors="strict", max_num_fields=_MAX_FIELDS)
+        pairs = parse_qsl(encoded.decode(), errors="strict", max_num_fields=max_fields)
     except ValueError:
         raise PageError(_NOT_VALID) from None
     return _without_nul(pairs)

@@ -57,7 +57,7 @@ def _select(listed: RecordList[Any], visit: Visit) -> ListFilter:
     period = read_period(visit)
     return ListFilter(
         read_shop(visit),
-        visit.query.get("seller", "").strip() or None,
+        visit.query.get("seller") or None,
         shown=_read_state(visit, "state", listed.what, listed.states),
         share_state=_read_state(visit, "share_state", "share", tuple(HoldState)),
         start=period.start,

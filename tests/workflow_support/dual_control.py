@@ -31,5 +31,7 @@ def two_operator_commands():
                 if any(_overrides(kind, exception) for exception in exceptions)
                 else _LISTS[approval]
             )
+        if kind.policy.support_uses_limit:
+            found[name] = "DECISIONS"
         assert approval is not Approval.TWO_ABOVE_LIMIT or name in found
     return found

@@ -36,7 +36,6 @@ ALWAYS: Final = {
     "book interest": "line_booked",
     "book write-off": "line_booked",
     "claim undo": "claim_undone",
-    "dispute resolve": "dispute_resolved",
     "loss assign": "loss_assigned",
     "loss withdraw": "loss_withdrawn",
     "order cancel": "order_cancelled",
@@ -48,7 +47,6 @@ ALWAYS: Final = {
     "refund cancel": "refund_cancelled",
     "refund correct": "refund_corrected",
     "refund end": "refund_ended",
-    "refund request": "refund_requested",
     "seller credit": "seller_credited",
     "seller destination add": "seller_destination_added",
     "seller erase": "seller_erased",
@@ -93,6 +91,8 @@ FORMERLY_IN_PRODUCTION: Final = {
     "releases resume": "releases_resumed",
     "seller unlock": "seller_unlocked",
 }
+# These need an approver above the limit for decisions, which the audit evaluates again.
+DECISIONS: Final = {"dispute resolve": "dispute_resolved", "refund request": "refund_requested"}
 # Whether these need an approver depends on a limit or an option, which the audit does not evaluate again. It
 # checks those that waited for an approver or name one.
 CONDITIONAL: Final = {
@@ -185,11 +185,44 @@ _CALLS: Final = ", ".join(f"('{maker}', '{checker}')" for maker, checker in sort
 # In single-operator mode the action records that there was no approver.
 _WAS_ALONE: Final = "coalesce(a.details ->> 'second_operator' LIKE '(nobody else%', false)"
 
+# Each version of the limit for decisions, and when it was in force.
+_LIMITS: Final = """
+    SELECT row_key[2] AS currency, changed_at AS since,
+           lead(changed_at, 1, 'infinity') OVER (PARTITION BY row_key ORDER BY change_id) AS until,
+           CAST(after ->> 'amount_minor' AS bigint) AS amount_minor,
+           CAST(after ->> 'per_day_minor' AS bigint) AS per_day_minor
+    FROM safeguard_changes WHERE table_name = 'bounds' AND row_key[1] = 'decisions'
+"""
+# The decisions that name their use of that limit, each with its operator's total of the day so far.
+_LIMIT_USES: Final = """
+    SELECT action_id, acted_at, database_login, details, used_minor, sum(used_minor) OVER (
+               PARTITION BY operator, details ->> 'currency', date_trunc('day', acted_at, 'UTC')
+               ORDER BY action_id) AS day_minor
+    FROM operator_actions, CAST(details ->> 'limit_used' AS bigint) AS used_minor
+    WHERE details ->> 'limit_used' IS NOT NULL
+"""
+# A decision counts as at least its refund, and a resolution also as what its sellers keep.
+_IS_WITHIN_LIMIT: Final = f"""
+    {_was_operator("u.database_login", "u.acted_at", "ARRAY['support', 'finance']")}
+    AND u.used_minor >= (SELECT coalesce(sum(CAST(value AS bigint)), 0)
+                         FROM jsonb_each_text(u.details -> 'parts'))
+    AND (a.action <> 'dispute_resolved' OR u.used_minor >= (
+        SELECT coalesce(sum(CAST(u.details -> 'kept' ->> h.seller_id AS bigint)), 0)
+        FROM disputes AS d JOIN dispute_holds USING (dispute_key) JOIN holds AS h USING (hold_id)
+        WHERE (d.shop_id, d.dispute_id)
+            = (split_part(a.subject, '/', 1), substring(a.subject FROM '/(.*)'))))
+    AND EXISTS (
+        SELECT FROM limits AS l
+        WHERE l.currency = u.details ->> 'currency' AND u.acted_at BETWEEN l.since AND l.until
+          AND l.amount_minor >= greatest(u.used_minor, 1) AND l.per_day_minor >= greatest(u.day_minor, 1))
+"""
+
 _TWO_LOGINS_AGREED = f"""
     WITH modes AS MATERIALIZED (
         SELECT change_id, changed_at, after ->> 'production' = 'true' AS is_production
         FROM safeguard_changes WHERE table_name = 'deployment'
-    )
+    ),
+    limits AS MATERIALIZED ({_LIMITS})
     SELECT 'proposal ' || p.proposal_id AS example,
            p.decided_login = p.proposed_login
            OR NOT {_was_operator("p.proposed_login", "p.proposed_at")}
@@ -200,6 +233,7 @@ _TWO_LOGINS_AGREED = f"""
     SELECT 'action ' || a.action_id, p.decided_login IS NULL AND NOT {_WAS_ALONE} AND CASE
         WHEN a.action IN ({_actions(ALWAYS | _WITH_OPTION)}) THEN true
         WHEN p.takes_role IS NOT NULL OR a.details ->> 'second_operator' IS NOT NULL THEN true
+        WHEN a.action IN ({_actions(DECISIONS)}) THEN ({_IS_WITHIN_LIMIT}) IS NOT TRUE
         -- Release 0.2.0 did not mark these actions in single-operator mode.
         ELSE a.action IN ({_actions(_CHECKED_IN_PRODUCTION)}) AND NOT one_operator
              AND {_was_production("coalesce(p.proposed_at, a.acted_at)")} AND {_was_production("a.acted_at")}
@@ -207,7 +241,8 @@ _TWO_LOGINS_AGREED = f"""
     FROM operator_actions AS a
     JOIN deployment ON a.acted_at >= proven_since
     LEFT JOIN proposals AS p USING (proposal_id)
-    WHERE a.action IN ({_actions(ALWAYS | _WITH_OPTION | _CHECKED_IN_PRODUCTION | CONDITIONAL)})
+    LEFT JOIN ({_LIMIT_USES}) AS u USING (action_id)
+    WHERE a.action IN ({_actions(ALWAYS | _WITH_OPTION | _CHECKED_IN_PRODUCTION | CONDITIONAL | DECISIONS)})
     UNION ALL
     SELECT 'action ' || a.action_id, CASE
         WHEN p.proposal_id IS NULL THEN true
@@ -252,7 +287,7 @@ CHECKS: Final = (
     Check(
         11,
         "two_logins_agreed",
-        "each dual-control action had two operators, each with their own login and role",
+        "each dual-control action above its limit had two operators, each with their own login and role",
         _TWO_LOGINS_AGREED,
     ),
 )

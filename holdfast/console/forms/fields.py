@@ -6,17 +6,28 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 from typing import Any, Final, assert_never, get_args, get_origin
 
+from pydantic import AfterValidator, PlainValidator
 from pydantic.fields import FieldInfo
 
 from accounting.actions.command import BaseCommand
-from accounting.actions.fields import Argument, InputFile, Option, RawFile, ValidationContext
-from accounting.actions.form import Values
+from accounting.actions.fields import (
+    Argument,
+    InputFile,
+    Option,
+    RawFile,
+    ValidationContext,
+    check_external_id,
+    check_text,
+)
+from accounting.actions.form import Values, list_lines
 from accounting.amounts import AMOUNT_HELP, Amount, check_currency, parse_amount
 from accounting.errors import BadUsage
 from holdfast.console.changes import Pairs
-from holdfast.console.formats import capitalized, money, words
+from holdfast.console.formats import capitalized, money, show_spaces, words
 
 NO_LIMIT: Final = "none"
+# As the inputs' `maxlength`.
+MAX_TEXT_CHARACTERS: Final = 500
 # Thousands separators count only before a point: `1,234` may mean a little over one.
 _MAJOR: Final = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?|[0-9]{1,3}(?:,[0-9]{3}){1,6}\.[0-9]{1,20})")
 _OPTION: Final = re.compile(r"(?<![\w-])(--[a-z][a-z0-9-]*)(?: [A-Z]{2,}\b)?")
@@ -85,6 +96,8 @@ class Field:
     hint: str
     # Pairs of a value and its label.
     choices: Sequence[tuple[str, str]] = ()
+    # It takes ids, in which every space counts: "o-1 " is another order than "o-1".
+    is_exact: bool = False
 
     @property
     def inputs(self) -> list[str]:
@@ -117,6 +130,7 @@ def derive_fields(command: type[BaseCommand], labels: Mapping[str, str]) -> list
                 is_required=is_required,
                 hint=hint,
                 choices=choices,
+                is_exact=option != "why" and _is_exact(info),
             )
         )
     return found
@@ -156,6 +170,21 @@ def _types_in(annotation: Any) -> Iterator[type]:  # noqa: ANN401 - any type
         yield from _types_in(inner)
 
 
+def _markers_in(annotation: Any) -> Iterator[object]:  # noqa: ANN401 - any type
+    yield from getattr(annotation, "__metadata__", ())
+    for inner in get_args(annotation):
+        yield from _markers_in(inner)
+
+
+def _is_exact(info: FieldInfo) -> bool:
+    """Whether an option is an id, or text without a validator, such as a file's name."""
+    markers = [*info.metadata, *_markers_in(info.annotation)]
+    validators = {marker.func for marker in markers if isinstance(marker, AfterValidator | PlainValidator)}
+    if validators:
+        return check_external_id in validators and check_text not in validators
+    return str in _types_in(info.annotation)
+
+
 def _kind_of(annotation: Any) -> tuple[FieldKind, Sequence[tuple[str, str]]]:  # noqa: ANN401 - any type
     types = [*_types_in(annotation)]
     is_many = list in types or tuple in types
@@ -184,7 +213,17 @@ def read_typed(field: Field, typed: Values) -> str:
     ticked = [name.removeprefix(prefix) for name in typed if name.startswith(prefix)]
     if ticked and field.kind is FieldKind.LIST:
         return "\n".join(ticked)
-    return typed.get(field.name, "").strip()
+    text = typed.get(field.name, "")
+    return text if field.is_exact else text.strip()
+
+
+def describe_spaces(fields: Sequence[Field], values: Values) -> str:
+    """Return a sentence about the first id with a space at its start or end, which a copy may have added."""
+    for field in fields:
+        for id_ in list_lines(values.get(field.name, "")) if field.is_exact else ():
+            if id_ != id_.strip():
+                return f"The spaces in {show_spaces(id_)} count as part of it."
+    return ""
 
 
 def build_command(
@@ -207,6 +246,8 @@ def build_command(
             if field.is_required:
                 raise BadUsage(f"{field.label}: fill it in.")
             continue
+        if field.kind is FieldKind.TEXT and len(values[field.name]) > MAX_TEXT_CHARACTERS:
+            raise BadUsage(f"{field.label}: shorten it to {MAX_TEXT_CHARACTERS} characters.")
         try:
             content[field.option], text = _read(field, values, currency)
         except ValueError as error:
@@ -241,7 +282,8 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
             read = (
                 [f"{seller}={amount}" for seller, amount in parts.items()],
                 ", ".join(
-                    f"{money(amount.minor, currency)} from {seller}" for seller, amount in amounts.items()
+                    f"{money(amount.minor, currency)} from {show_spaces(seller)}"
+                    for seller, amount in amounts.items()
                 ),
             )
         case FieldKind.FLAG:
@@ -251,10 +293,11 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
         case FieldKind.CHOICES:
             read = [*given], ", ".join(labels[value] for value in given)
         case FieldKind.LIST:
-            items = [line.strip() for line in text.splitlines() if line.strip()]
-            read = items, ", ".join(items)
+            lines = text.splitlines()
+            items = [*filter(None, lines if field.is_exact else map(str.strip, lines))]
+            read = items, ", ".join(map(show_spaces, items))
         case FieldKind.TEXT | FieldKind.NUMBER | FieldKind.CHOICE | FieldKind.FILE | FieldKind.UPLOAD:
-            read = text, labels.get(text, text)
+            read = text, labels.get(text, show_spaces(text) if field.is_exact else text)
         case _:
             assert_never(field.kind)
     return read

@@ -20,9 +20,9 @@ from accounting.errors import CommandFailed
 from holdfast.approvals.checking import CheckRequest, Outcome, can_check
 from holdfast.approvals.store import find_rules
 from holdfast.console.changes import Pairs
-from holdfast.console.formats import capitalized, link_to, url
+from holdfast.console.formats import capitalized, link_to, show_spaces, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
-from holdfast.console.forms.fields import Field, FieldKind, build_command, read_typed
+from holdfast.console.forms.fields import Field, FieldKind, build_command, describe_spaces, read_typed
 from holdfast.console.forms.subjects import IDENTIFIERS, IF_EMPTY, page_about, read_figures
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import Call, PageError, Visit, page, redirect
@@ -118,8 +118,12 @@ def _read_form(visit: Visit) -> _Filled:
 
 def _show(visit: Visit, filled: _Filled, problem: str = "") -> Response:
     identifiers = [
-        (field.label, filled.fixed[field.name]) for field in filled.fields if field.name in filled.fixed
+        (field.label, show_spaces(filled.fixed[field.name]))
+        for field in filled.fields
+        if field.name in filled.fixed
     ]
+    if problem and (spaces := describe_spaces(filled.fields, filled.values)):
+        problem = f"{problem.removesuffix('.')}. {spaces}"
     return visit.render(
         "action",
         HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK,
@@ -275,6 +279,6 @@ def _file_limit(request: Request) -> FileLimit | None:
 
 ROUTES: Final = (
     page("/actions/{name}", show_form),
-    page("/actions/{name}", review, "POST", file_limit=_file_limit, form_at=Call.link),
+    page("/actions/{name}", review, "POST", file_limit=_file_limit, is_long=True, form_at=Call.link),
     page("/confirm", confirm, "POST", form_at=lambda call: call.form.get("back", "/")),
 )

@@ -64,7 +64,7 @@ def show_payees(visit: Visit) -> Response:
     payees = _ask_for_payees(visit, file)
     with visit.reading() as connection:
         taken = find_file_to_sign(connection, file)
-    left_out = visit.form.get("left_out", "").split()
+    left_out = set(visit.form.get("left_out", "").split())
     return visit.render("bank_payees", file=file, taken=taken, payees=payees, left_out=left_out)
 
 
@@ -102,6 +102,6 @@ ROUTES: Final = (
     page("/bank/take", take, "POST"),
     page("/bank/taken", show_taken),
     page("/bank/download", download, "POST"),
-    page("/bank/payees", show_payees, "POST"),
+    page("/bank/payees", show_payees, "POST", is_long=True),
     page("/bank/left-out", choose_left_out, "POST"),
 )

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, replace
 from typing import Annotated, ClassVar, Final
 
-from pydantic import AfterValidator
+from pydantic import AfterValidator, Field
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -295,9 +295,9 @@ class ResolveLine(Command):
 
     name: _ProviderArgument
     settlement: _SettlementArgument
-    line: Annotated[fields.Text | None, Argument("LINE", "The line's id, as `provider lines` shows it.")] = (
-        None
-    )
+    line: Annotated[
+        str | None, Field(min_length=1), Argument("LINE", "The line's id, as `provider lines` shows it.")
+    ] = None
     order: Annotated[fields.Order | None, Option(help="The order to which the line belongs.")] = None
     to_shop: Annotated[bool, Option("--to-shop", help="Book the line as the shop's own gain or cost.")] = (
         False

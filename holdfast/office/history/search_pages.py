@@ -29,11 +29,16 @@ _NOTATIONS: Final = tuple(
 
 
 def show_search(visit: Visit) -> Response:
-    wanted = visit.query.get("q", "").strip()
-    if len(wanted) > _MAX_SEARCH_CHARACTERS:
+    typed = visit.query.get("q", "")
+    wanted = typed.strip()
+    if len(typed) > _MAX_SEARCH_CHARACTERS:
         raise PageError(f"The search text is longer than {_MAX_SEARCH_CHARACTERS} characters. Enter one id.")
     with visit.reading() as connection:
         hits = search(connection, wanted, _as_amounts(wanted)) if wanted else []
+        if typed != wanted:
+            # The spaces may come from copying, or belong to another record's id.
+            hits = [hit for hit in search(connection, typed, {}) if hit.id != hit.id.strip()] + hits
+            hits = [*{(hit.what, hit.owner, hit.id): hit for hit in hits}.values()][:MAX_HITS]
     if len(hits) == 1 and hits[0].is_exact:
         return redirect(link_to(hits[0].what, hits[0].owner, hits[0].id))
     return visit.render("search", wanted=wanted, hits=hits, most=MAX_HITS, recent=RECENT_ORDERS)

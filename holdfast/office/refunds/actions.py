@@ -33,6 +33,8 @@ def _describe_decision(_subject: str, details: Details) -> Details:
         described["protection_period"] = "starts again, in full"
     if "earlier_refunds" in details:
         described["earlier_refunds"] = ", ".join(listed(details["earlier_refunds"], ": ")) or "none"
+    if "limit_used" in details:
+        described["limit_used"] = money(details["limit_used"], currency)
     if "provider_total" in details:
         described["paid_by"] = "the shop, at the card provider"
     return {name: text for name, text in described.items() if text}

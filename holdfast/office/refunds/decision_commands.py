@@ -28,6 +28,7 @@ from holdfast.office.orders.shop_decisions import (
 )
 from holdfast.office.refunds import decision_store as operator_store
 from holdfast.office.refunds.actions import DISPUTE_RESOLVED, REFUND_REQUESTED
+from holdfast.office.refunds.decision_limit import count_decision, describe_excess
 from holdfast.office.refunds.forms import disputes_page, read_dispute, read_refundable_order
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
@@ -151,6 +152,14 @@ class _RefundingDecision(DecisionForShop):
     # It compares these amounts itself, and only those of the sellers that `--part` names.
     may_change = frozenset({"kept", "earlier_refunds", "provider_total", WARNING})
 
+    def _read_decision(self, context: Context) -> OperatorDecision:
+        raise NotImplementedError
+
+    def required_approval(self, context: Context) -> str | None:
+        decision = self._read_decision(context)
+        self.lock_for_proposal(context.connection)
+        return describe_excess(context, decision)
+
     def _decide(self, context: Context, decision: OperatorDecision) -> bool:
         """Book and log the decision; return False if it is booked already."""
         work = context.work
@@ -171,6 +180,7 @@ class _RefundingDecision(DecisionForShop):
         if decision.parts and not is_repeat:
             self._check_refund(context, decision, order, cases, divided.own_minor)
         key = refund_key_of(self.shop, decision.origin, decision.subject_id)
+        limit_used = {} if context.approver else {"limit_used": count_decision(connection, decision)}
         self._send(work, key, data, is_import=is_repeat)
         if not _is_booked(connection, self.shop, data):
             raise CommandFailed(describe_rejection(work))
@@ -187,6 +197,7 @@ class _RefundingDecision(DecisionForShop):
             **describe_parts(decision.amounts_minor, decision.fees_minor),
             "currency": decision.currency,
             "kept": kept_minor,
+            **limit_used,
         }
         if decision.new_period:
             details["new_period"] = True
@@ -246,7 +257,9 @@ class ResolveDispute(_RefundingDecision):
     freeze can be ended, but takes no --part.
     """
 
-    policy = Policy("dispute resolve", Approval.TWO, "deciding on behalf of a shop")
+    policy = Policy(
+        "dispute resolve", Approval.TWO_ABOVE_LIMIT, "deciding on behalf of a shop", support_uses_limit=True
+    )
     example = "acme x-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
     button = "resolve the dispute"
     form = Form(
@@ -284,12 +297,11 @@ class ResolveDispute(_RefundingDecision):
         for dispute in store.lock_disputes(connection, [(self.shop, self.dispute)]).values():
             lock_shares(connection, self.shop, dispute.order_id)
 
-    def execute(self, context: Context) -> Result:
-        work = context.work
+    def _read_decision(self, context: Context) -> OperatorDecision:
         shop = self.shop
         dispute = self.dispute
         context.require_shop(shop)
-        opened = store.find_opening(work.connection, shop, dispute)
+        opened = store.find_opening(context.connection, shop, dispute)
         if opened is None:
             raise CommandFailed(f"shop {shop} has no dispute {dispute}")
         if opened.case_id is not None and self.parts:
@@ -300,8 +312,8 @@ class ResolveDispute(_RefundingDecision):
             )
         if self.new_period:
             context.require_finalized(Gate.RELEASE_0_14, "do not know a resolution's new period")
-        parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
-        decision = OperatorDecision(
+        parts, currency = self._read_parts(context.connection, opened.order_id, self.parts or {})
+        return OperatorDecision(
             shop_id=shop,
             order_id=opened.order_id,
             origin="dispute",
@@ -310,8 +322,14 @@ class ResolveDispute(_RefundingDecision):
             parts=_as_parts(parts, read_fees(self.fees, currency)),
             new_period=self.new_period,
         )
+
+    def execute(self, context: Context) -> Result:
+        work = context.work
+        shop = self.shop
+        dispute = self.dispute
+        decision = self._read_decision(context)
         state = "resolved" if self._decide(context, decision) else "already resolved so"
-        refunded = money(sum(parts.values()), currency)
+        refunded = money(sum(decision.amounts_minor.values()), decision.currency)
         disputed_ids = store.find_disputed_holds(work.connection, key_id("dispute", shop, dispute))
         return Result(
             {"shop": shop, "dispute": dispute, "state": "resolved"},
@@ -330,7 +348,9 @@ class RequestRefund(_RefundingDecision):
     within the shop's --refund-days.
     """
 
-    policy = Policy("refund request", Approval.TWO, "deciding on behalf of a shop")
+    policy = Policy(
+        "refund request", Approval.TWO_ABOVE_LIMIT, "deciding on behalf of a shop", support_uses_limit=True
+    )
     example = "acme operators~o-1~1 --order o-1 --part 's-1=10.50 EUR' --why 'ticket 4711'"
     button = "refund the buyer"
     form = Form(
@@ -368,8 +388,8 @@ class RequestRefund(_RefundingDecision):
     def lock_for_proposal(self, connection: Connection) -> None:
         lock_shares(connection, self.shop, self.order)
 
-    def execute(self, context: Context) -> Result:
-        connection = context.work.connection
+    def _read_decision(self, context: Context) -> OperatorDecision:
+        connection = context.connection
         shop = self.shop
         refund = self.refund
         context.require_shop(shop)
@@ -381,7 +401,7 @@ class RequestRefund(_RefundingDecision):
                 f"the shop could use the id {refund} too: begin it with {OPERATORS_PREFIX}, as in"
                 f" {next_refund_id(self.order, ())}"
             )
-        decision = OperatorDecision(
+        return OperatorDecision(
             shop_id=shop,
             order_id=self.order,
             origin="refund",
@@ -389,11 +409,16 @@ class RequestRefund(_RefundingDecision):
             currency=currency,
             parts=_as_parts(parts, read_fees(self.fees, currency)),
         )
+
+    def execute(self, context: Context) -> Result:
+        shop = self.shop
+        refund = self.refund
+        decision = self._read_decision(context)
         state = "requested" if self._decide(context, decision) else "already requested"
+        refunded = money(sum(decision.amounts_minor.values()), decision.currency)
         return Result(
             {"shop": shop, "refund": refund, "order": self.order},
-            f"refund {refund} of shop {shop} is {state}: {money(sum(parts.values()), currency)};"
-            " `holdfast refund list` shows its status",
+            f"refund {refund} of shop {shop} is {state}: {refunded}; `holdfast refund list` shows its status",
         )
 
 

@@ -72,6 +72,28 @@ def find_shop_disputes(
     return {row.dispute_id: set(row.seller_ids) for row in rows}
 
 
+def find_frozen(connection: Connection, dispute_key: UUID) -> dict[SellerId, int]:
+    """Return what refunds have left of each disputed share, in minor units; a chargeback may be undone."""
+    rows = connection.execute(
+        text("""
+            SELECT h.seller_id, h.amount_minor - h.refunded_minor + h.taken_back_minor AS left_minor
+            FROM dispute_holds JOIN holds AS h USING (hold_id) WHERE dispute_key = :key
+        """),
+        {"key": dispute_key},
+    )
+    return {row.seller_id: row.left_minor for row in rows}
+
+
+def sum_decided_alone(connection: Connection, operator: str, currency: str) -> int:
+    """Return the minor units that an operator's decisions without an approver count as, in this UTC day."""
+    query = text("""
+        SELECT coalesce(sum(CAST(details ->> 'limit_used' AS bigint)), 0) FROM operator_actions
+        WHERE details ->> 'limit_used' IS NOT NULL AND details ->> 'currency' = :currency
+          AND operator = :operator AND acted_at >= date_trunc('day', statement_timestamp(), 'UTC')
+    """)
+    return int(connection.execute(query, {"operator": operator, "currency": currency}).scalar_one())
+
+
 def _is_dismissed_sql(action: str) -> str:
     """SQL: operators have dealt with the refund that this action decided."""
     return f"""EXISTS (

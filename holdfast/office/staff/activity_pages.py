@@ -11,7 +11,8 @@ from holdfast.office.action_log import find_actions, read_audits
 
 
 def show_activity(visit: Visit) -> Response:
-    operator, subject = (visit.query.get(name, "").strip() or None for name in ("operator", "subject"))
+    operator = visit.query.get("operator", "").strip() or None
+    subject = visit.query.get("subject") or None
     kind = SubjectKind.__members__.get(visit.query.get("kind", "").upper())
     with visit.reading() as connection:
         actions = find_actions(

@@ -27,13 +27,21 @@ from holdfast.office.staff.actions import (
     PRODUCTION_UNGUARDED,
     SAFEGUARD_ACCEPTED,
 )
-from infra.postgres.deployment import guard_terms
+from infra.postgres.deployment import Gate, guard_terms
 from infra.postgres.namespace import schema_of
 from infra.postgres.roles import role_name
 from ledger.names import is_same_person, person
 
 # The kinds of approval limit whose stored value is not their documented name.
 _KIND_NAMES: Final[dict[str, str]] = {BoundKind.CLAWBACKS: "clawbacks", BoundKind.ADOPTIONS: "imports"}
+# What each kind lets one operator do.
+_COVERED: Final = {
+    BoundKind.CLAWBACKS: "clawbacks",
+    BoundKind.REFUNDS: "retrying or settling failed refunds",
+    BoundKind.ADOPTIONS: "imports",
+    BoundKind.ASSIGNMENTS: "assignments",
+    BoundKind.DECISIONS: "new refunds and resolutions",
+}
 
 NameArgument = Annotated[fields.Text, Argument("NAME", "The operator's name.")]
 
@@ -174,6 +182,11 @@ def kind_name(kind: str) -> str:
     return _KIND_NAMES.get(kind, kind)
 
 
+def daily_total_of(kind: str) -> str:
+    """Return whose daily total a kind of approval limit bounds."""
+    return "operator" if kind == BoundKind.DECISIONS else "seller"
+
+
 def _read_kind(value: object) -> BoundKind:
     for kind in BoundKind:
         if value in (kind, kind_name(kind)):
@@ -185,7 +198,8 @@ class SetApprovalLimit(EndsStop):
     """
     Set the amount above which an action needs a second operator. Raising it needs two operators.
 
-    For withdrawal limits, see `holdfast shop limits` and `holdfast seller limits`.
+    The role `support` may use only the limit for decisions, in which a resolution counts as all the money
+    that its dispute freezes. For withdrawal limits, see `holdfast shop limits` and `holdfast seller limits`.
     """
 
     policy = Policy("bound set", Approval.TWO, area=Area.SETTINGS, remark=" to raise it")
@@ -197,14 +211,19 @@ class SetApprovalLimit(EndsStop):
         BoundKind,
         BeforeValidator(_read_kind),
         Argument(
-            "KIND", "clawbacks, refunds, imports (`recover import`) or assignments (`suspense assign`)."
+            "KIND",
+            "decisions (`refund request`, `dispute resolve`), refunds (only failed ones: `refund retry`,"
+            " `refund settle`), clawbacks, imports (`recover import`) or assignments (`suspense assign`).",
         ),
     ]
     amount: Annotated[fields.AmountOrZero, amount_option("Limit per action.")]
     currency: fields.AmountCurrencyOption = None
     per_day: Annotated[
         fields.AmountOrZero | None,
-        amount_option("Limit per seller per UTC day.", show_default="same as --amount"),
+        amount_option(
+            "Limit per UTC day, for each seller; in decisions, for each operator.",
+            show_default="same as --amount",
+        ),
     ] = None
 
     @property
@@ -230,6 +249,8 @@ class SetApprovalLimit(EndsStop):
         currency, new = self._wanted()
         old = limits.find_bound(context.connection, self.kind, currency)
         if new != old:
+            if self.kind is BoundKind.DECISIONS:
+                context.require_finalized(Gate.RELEASE_0_14, "do not know the limit for decisions")
             limits.write_bound(context.connection, self.kind, currency, new)
             details = {"before": old.as_details(), "after": new.as_details()}
             context.record(APPROVAL_LIMIT_CHANGED, f"{self.kind} {currency}", details)
@@ -237,11 +258,16 @@ class SetApprovalLimit(EndsStop):
 
     def _result(self) -> Result:
         currency, new = self._wanted()
-        return Result(
-            {"kind": self.kind, "currency": currency, **new.as_details()},
-            f"one operator is enough for {kind_name(self.kind)} up to {money(new.amount_minor, currency)}"
-            f" each, and {money(new.per_day_minor, currency)} per seller per day",
-        )
+        covered = _COVERED[self.kind]
+        text = f"two operators are needed for {covered} in {currency}"
+        if new.amount_minor and new.per_day_minor:
+            text = (
+                f"one operator is enough for {covered} up to {money(new.amount_minor, currency)} each,"
+                f" and {money(new.per_day_minor, currency)} per {daily_total_of(self.kind)} per day"
+            )
+        if self.kind is BoundKind.REFUNDS:
+            text += f"; {_COVERED[BoundKind.DECISIONS]} have their own limit, `decisions`"
+        return Result({"kind": self.kind, "currency": currency, **new.as_details()}, text)
 
 
 class AcceptChange(Command):

@@ -7,7 +7,7 @@ from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_table
 from holdfast.environment import Environment
-from holdfast.office.staff.commands import kind_name
+from holdfast.office.staff.commands import daily_total_of, kind_name
 
 LIMIT_GROUP = Group("limit", "Approval limits: the amounts above which a second operator must approve.")
 
@@ -21,13 +21,14 @@ def list_bounds(*, json: JsonOption = False) -> None:
         print_json(rows)
     else:
         print_table(
-            ("kind", "currency", "amount#", "per seller per day#"),
+            ("kind", "currency", "amount#", "per day#", "for each"),
             [
                 (
                     kind_name(row.kind),
                     row.currency,
                     _format_limit(row.amount, row.currency),
                     _format_limit(row.per_day, row.currency),
+                    daily_total_of(row.kind),
                 )
                 for row in rows
             ],

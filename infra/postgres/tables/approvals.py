@@ -19,6 +19,9 @@ from sqlalchemy.dialects.postgresql import ARRAY, JSONB
 from infra.postgres.states import ProposalState
 from infra.postgres.tables.columns import is_one_of, metadata, moment, written_by
 
+# The options of one request, as JSON: enough for the ids of 29,000 payments.
+MAX_REQUEST_CHARACTERS = 1 << 20
+
 # The log of operators' actions: who did what to which subject, and why.
 operator_actions = Table(
     "operator_actions",
@@ -50,6 +53,13 @@ operator_actions = Table(
         "operator_actions_card_refunds_idx",
         "acted_at",
         postgresql_where=text("details ->> 'provider_total' IS NOT NULL"),
+    ),
+    # What each operator has decided alone today.
+    Index(
+        "operator_actions_decided_alone_idx",
+        "operator",
+        "acted_at",
+        postgresql_where=text("details ->> 'limit_used' IS NOT NULL"),
     ),
     # The audit finds the action that explains a row, and a shop's terms at a time.
     *(
@@ -138,7 +148,7 @@ proposals = Table(
     Column("printed", Text, nullable=True),
     Column("complained", Text, nullable=True),
     CheckConstraint(is_one_of("state", ProposalState), name="state"),
-    CheckConstraint("length(content::text) <= 65536", name="content"),
+    CheckConstraint(f"length(content::text) <= {MAX_REQUEST_CHARACTERS}", name="content"),
     CheckConstraint(
         "decided_login <> proposed_login OR state NOT IN ('approved', 'done')", name="two_logins"
     ),
@@ -179,8 +189,8 @@ pause_causes = Table(
     Column("is_repeat", Boolean, nullable=False),
 )
 
-# Thresholds up to which one operator may act alone, per action and per seller and day; `*` means every other
-# currency.
+# Thresholds up to which one operator may act alone, per action and per day for each seller, or for decisions
+# each operator; `*` means every other currency.
 bounds = Table(
     "bounds",
     metadata,
@@ -188,7 +198,7 @@ bounds = Table(
     Column("currency", Text, primary_key=True),
     Column("amount_minor", BigInteger, nullable=False),
     Column("per_day_minor", BigInteger, nullable=False),
-    CheckConstraint("kind IN ('claims', 'refunds', 'adoptions', 'assignments')", name="kind"),
+    CheckConstraint("kind IN ('claims', 'refunds', 'adoptions', 'assignments', 'decisions')", name="kind"),
     CheckConstraint("amount_minor >= 0 AND per_day_minor >= 0", name="amounts"),
 )
 

@@ -98,7 +98,7 @@ def _adds_not_null_without_default(facts: _Facts) -> bool:
     return (
         facts.on_existing
         and bool(_ADDS_COLUMN.search(facts.sql))
-        and "NOT NULL" in facts.sql
+        and "NOT NULL" in facts.sql.replace("IS NOT NULL", "")
         and not _CONSTANT_DEFAULT.search(facts.sql)
     )
 

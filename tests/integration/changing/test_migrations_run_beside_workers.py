@@ -162,6 +162,7 @@ def test_lint_accepts_harmless_statements() -> None:
         "CREATE INDEX z ON shops (state)",
         "ALTER TABLE holds ADD COLUMN x text",
         "ALTER TABLE holds ADD COLUMN y integer DEFAULT 0 NOT NULL",
+        "ALTER TABLE holds ADD COLUMN z integer, ADD CONSTRAINT c CHECK (z > 0 OR y IS NOT NULL) NOT VALID",
         "ALTER TABLE holds ADD CONSTRAINT x CHECK (amount_minor > 0) NOT VALID",
     ]
     statements = tuple(SentStatement(sql, in_transaction=True) for sql in harmless)

@@ -6,11 +6,18 @@ import re
 
 import pytest
 
+from accounting.errors import BadUsage
+from holdfast.approvals.api import Operator
 from holdfast.cli.app import main
 from holdfast.console.forms.catalogue import FORMS
+from holdfast.console.forms.fields import FieldKind, read_typed
+from holdfast.office.bank.files.left_out_commands import FailLeftOutPayments
+from infra.settings import Settings
 from tests.integration.holdfast.console.chores import a_credit
 from tests.integration.holdfast.console.office import open_office, text_of, value_of
 from tests.integration.workers.payout.identity.verification.verification_support import require
+from tests.workflow_support.events import order_paid
+from tests.workflow_support.harness import database_engine
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
 
 SELLER = "shop=lantern&seller=s-4"
@@ -109,6 +116,72 @@ def test_deliveries_are_recorded_from_an_orders_page(office, ada, finish):
     assert office.harness.value(delivered, shop=shop.id) == 2
     assert "Record the delivery" not in ada.read(page)
     assert "by ada, approved by ben" in ada.read(page)
+
+
+def delivered_orders(office, shop):
+    query = "SELECT order_id FROM holds WHERE shop_id = :shop AND delivered_at IS NOT NULL"
+    return {row.order_id for row in office.harness.execute(query, shop=shop.id)}
+
+
+def test_spaces_in_an_id_are_kept_and_shown(office, ada, finish):
+    shop = HandlerShop(office.harness)
+    start_periods_at_delivery(office.harness, shop.id)
+    for order_id in ("x-1", "x-1 ", " x-1"):
+        shop.order(order_id=order_id)
+    form = f"order-record-delivery?shop={shop.id}"
+    assert ">x-1 &#10;</textarea>" in ada.get(f"/actions/{form}&order=x-1+").text
+    assert "Orders x-1␣, ␣x-1" in text_of(ada.submit(f"/actions/{form}", order="x-1 \r\n x-1\r\n", why="x"))
+    finish(form, order="x-1 \r\n")
+    assert delivered_orders(office, shop) == {"x-1 "}
+
+    refused = ada.submit(f"/actions/{form}", order="x-1  ", why="x")
+    assert "The spaces in x-1␣␣ count as part of it." in text_of(refused)
+    found = ada.get("/search", params={"q": f"{shop.id}/x-1 "})
+    assert "id=x-1+" in found.text
+
+
+def test_every_option_that_takes_an_id_keeps_its_spaces():
+    names = {
+        "order",
+        "seller",
+        "entry",
+        "lines",
+        "line",
+        "file",
+        "refund",
+        "dispute",
+        "withdrawal",
+        "payment",
+    }
+    names |= {"destination", "settlement", "claim", "credit", "loss", "reference"}
+    for form in FORMS.values():
+        for field in form.fields:
+            if field.name in names and field.kind in {FieldKind.TEXT, FieldKind.LIST}:
+                assert read_typed(field, {field.name: " a "}) == " a ", f"{form.slug}: {field.name}"
+
+
+def test_form_takes_500_deliveries_with_the_longest_ids(office, finish):
+    shop = HandlerShop(office.harness)
+    start_periods_at_delivery(office.harness, shop.id)
+    # Both a form and JSON escape the quotation mark.
+    order_ids = [str(number).ljust(64, '"') for number in range(500)]
+    office.harness.send_orders(*(order_paid(shop.id, shop.order_data(order_id=id_)) for id_ in order_ids))
+    finish(f"order-record-delivery?shop={shop.id}", order="\r\n".join(order_ids))
+    assert delivered_orders(office, shop) == set(order_ids)
+
+
+def test_form_takes_a_tick_for_each_payment_of_a_large_file(ada):
+    ticks = {f"payment.{number:032x}": "on" for number in range(10_000)}
+    refused = ada.submit("/actions/bank-files-left-out?file=F1", evidence="deleted", why="x", **ticks)
+    assert "F1 is no payment file" in text_of(refused)
+    assert ada.submit("/bank/payees?id=F1", left_out="0" * 33 * 10_000).status_code == 409
+
+
+def test_request_that_is_too_long_to_store_is_refused_with_its_cause(office):
+    payments = [f"{number:032x}" for number in range(30_000)]
+    command = FailLeftOutPayments(file="F1", payment=payments, evidence="deleted")
+    with database_engine(office.ada.url) as engine, pytest.raises(BadUsage, match="--payment is too long"):
+        Operator(engine, Settings.model_construct()).submit(command)
 
 
 def test_limits_are_set_shown_and_removed(office, ada, finish):

@@ -357,7 +357,9 @@ def test_malformed_urls_never_cause_a_server_error(office, ada):
             for changed in (re.sub(r"=[^&]*", f"={value}", query), query + paging):
                 response = ada.get(f"{start}?{changed}")
                 assert response.status_code in {200, 400, 404, 409}, (start, changed[:200])
-    assert ada.submit("/actions/pause", why="x" * 20_000).status_code == 413
+    assert "shorten it to 500 characters" in text_of(ada.submit("/actions/pause", why="x" * 20_000))
+    assert ada.submit("/actions/pause", why="x" * (1 << 20)).status_code == 413
+    assert ada.submit("/login", login="x" * 20_000).status_code == 413
     assert ada.get("/static/../web.py").status_code == 404
 
 

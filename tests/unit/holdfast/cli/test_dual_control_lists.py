@@ -35,7 +35,7 @@ _WITHOUT_A_FORM = {
 }
 
 
-@pytest.mark.parametrize("name", ["ALWAYS", "IN_PRODUCTION", "CONDITIONAL", "TWO_CALLS"])
+@pytest.mark.parametrize("name", ["ALWAYS", "IN_PRODUCTION", "CONDITIONAL", "DECISIONS", "TWO_CALLS"])
 def test_audit_lists_every_dual_control_command(name):
     expected = {command for command, belongs_in in two_operator_commands().items() if belongs_in == name}
     listed = getattr(audit, name) | (audit.FORMERLY_IN_PRODUCTION if name == "ALWAYS" else {})

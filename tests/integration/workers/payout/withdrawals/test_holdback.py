@@ -21,7 +21,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     set_limits,
     withdrawal_answers,
 )
-from tests.workflow_support.events import bank_debited, debit_data, order_data, order_paid
+from tests.workflow_support.events import bank_debited, debit_data, order_data, order_paid, refund_requested
 from tests.workflow_support.races import side_by_side
 from workers.payout.withdrawals.limit_store import plan_withdrawals
 from workers.payout.withdrawals.terms import PayoutTerms, Share
@@ -130,6 +130,20 @@ def test_percentage_holdback_applies_to_each_net_release_for_exactly_the_configu
             for now in (first + days - tick, first + days, second + days)
         ]
     assert holdbacks == [901, 630, 5]
+
+
+@pytest.mark.parametrize(
+    ("share", "answer"), [(None, "refund.rejected"), (Share(10_000, 14), "refund.accepted")]
+)
+def test_return_within_the_refund_days_needs_a_holdback(harness, platform, share, answer):
+    shop = platform.shop
+    harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop)
+    set_terms(harness, shop, PayoutTerms(share=share))
+    seller = harness.a_seller(platform)
+    order = harness.released_order(shop, splits={seller: 1_000})
+    withdraw(harness, platform, seller, 1_000)
+    emitted = harness.send_buyer_requests(refund_requested(shop, order, {seller: 1_000}))
+    assert answer in [event.type for event in emitted]
 
 
 def test_concurrent_withdrawals_leave_the_holdback(harness, platform):
