@@ -28,6 +28,8 @@ class Index(TypedDict):
     """The target of each operator command, by the name that stored requests use."""
     actions: list[str]
     """The modules that declare kinds of action."""
+    records: dict[str, str]
+    """By the name of an option, the target that reads its record for a proposal's approver."""
     pages: list[str]
     """The target of each tuple of the console's routes."""
     displays: list[str]

@@ -2,7 +2,7 @@
 
 import inspect
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from importlib import import_module
 from pkgutil import walk_packages
 from typing import Final
@@ -51,6 +51,7 @@ def _empty_index() -> Index:
         subcommands={},
         commands={},
         actions=[],
+        records={},
         pages=[],
         displays=[],
         todo={},
@@ -62,9 +63,8 @@ def build_index() -> Index:
     index = _empty_index()
     plain_commands = {}
     declarations = dict(_find_declarations())
-    with_actions = (target for target, value in declarations.items() if isinstance(value, ActionKind))
-    modules = {target.partition(":")[0] for target in with_actions}
-    index["actions"] = sorted(module for module in modules if module.endswith(".actions"))
+    index["actions"] = _find_action_modules(declarations)
+    index["records"] = _find_record_readers(declarations)
     for target, value in declarations.items():
         if isinstance(value, Group):
             _add_once(index["groups"], value.words, value.help)
@@ -93,6 +93,21 @@ def _add_to_console(index: Index, target: str, value: object) -> None:
         index["displays"].append(target)
     elif isinstance(value, TodoKind) and ".todo:" in target:
         _add_once(index["todo"], value.name, target)
+
+
+def _find_action_modules(declarations: Mapping[str, object]) -> list[str]:
+    targets = (target for target, value in declarations.items() if isinstance(value, ActionKind))
+    modules = {target.partition(":")[0] for target in targets}
+    return sorted(module for module in modules if module.endswith(".actions"))
+
+
+def _find_record_readers(declarations: Mapping[str, object]) -> dict[str, str]:
+    readers: dict[str, str] = {}
+    for target, value in declarations.items():
+        for option in vars(value).get("shown_for", ()) if inspect.isfunction(value) else ():
+            if readers.setdefault(option, target) != target:
+                raise SystemExit(f"the option `{option}` has two readers: {readers[option]} and {target}")
+    return readers
 
 
 def _check_places(index: Index) -> None:

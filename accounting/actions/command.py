@@ -24,6 +24,7 @@ from accounting.actions.fields import FileLimit, InputFile, ValidationContext, W
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.errors import ApprovalRequired, BadUsage
 from schemas.fields import format_rfc3339
 
@@ -58,6 +59,8 @@ class BaseCommand(BaseModel):
     """What approving does, for a proposal's title and the approver's button; required under dual control."""
     form: ClassVar[Form]
     """Its form in the console, if any. The console serves each `Form` in the class's own body."""
+    review: ClassVar[Review] = Review()
+    """What its approver is shown, besides its dry run, its `facts` and the records that its options name."""
     confirms_warnings: ClassVar[bool] = False
     """Whether an operator on a terminal is shown its `WARNING` facts, and asked, before agreeing to it."""
     may_change: ClassVar[frozenset[str]] = frozenset()

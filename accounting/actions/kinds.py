@@ -65,6 +65,8 @@ class ActionKind:
     """By detail, the words for stored values that do not explain themselves."""
     internal_ids: tuple[str, ...] = ()
     """The details that only Holdfast reads, which the console leaves out."""
+    random_ids: tuple[str, ...] = ()
+    """The details that each run draws anew, so that they differ from the proposal's."""
     unlisted: tuple[str, ...] = ()
     """The details that are too long for a line. They are neither shown nor compared with the proposal's."""
     shop_detail: tuple[str, ...] = ()

@@ -51,6 +51,11 @@ def moment(instant: datetime | None) -> str:
     )
 
 
+def utc(instant: datetime) -> str:
+    """Format a time to the second."""
+    return f"{instant.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
 def command_line(command: str, *arguments: object, **options: object) -> str:
     """Return a command line that a shell runs as printed, even if an id has spaces or begins with `-`."""
     words = [str(argument) for argument in arguments]

@@ -9,27 +9,29 @@ import json
 import math
 import os
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.command import BaseCommand, Facts, Rule
-from accounting.actions.context import CommandSession
+from accounting.actions.context import CommandSession, Effect
 from accounting.actions.disclosure import Disclosure, ReplyKey
 from accounting.actions.fields import ValidationContext
 from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
+from accounting.actions.review import Record
 from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import find_command
 from holdfast.approvals.describe import describe_effect, describe_request
 from holdfast.approvals.effects import title_of
+from holdfast.approvals.records import find_done, read_records
 from holdfast.approvals.request_files import encrypt_files
 from holdfast.approvals.store import Login, Proposal, ShownProposal
 from holdfast.failures import command_failures, database_failures
@@ -39,12 +41,6 @@ from infra.postgres.deployment import is_production
 from infra.postgres.states import ProposalState
 from infra.settings import Settings
 from ledger.names import is_same_person
-lazy from holdfast.office.staff.proposal_lists import find_done
-lazy from holdfast.office.staff.proposal_records import read_records
-
-if TYPE_CHECKING:
-    # A dataclass would load a lazy import for its annotation.
-    from holdfast.office.staff.proposal_records import Record
 
 # How long a caller waits for the outcome of a request.
 WAIT_SECONDS: Final = 10.0
@@ -61,7 +57,7 @@ class Preview:
     """The current state of what an open proposal is about; see `BaseCommand.facts`."""
     records: Sequence[Record] = ()
     """The entries, orders and so on that an open proposal names. They are not part of the digest."""
-    done: Sequence[Mapping[Any, Any]] | None = None
+    done: Effect | None = None
     """The actions of an executed batch, which may have shrunk since its dry run. None for any other."""
 
     @property

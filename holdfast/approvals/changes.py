@@ -10,18 +10,15 @@ fewer.
 import json
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, Final
+from typing import Any
 
 from accounting.actions.context import Effect
+from holdfast.approvals.catalogue import all_actions
 from holdfast.approvals.describe import describe_effect, find_changed_settings, format_details
-
-# Each run draws these anew, whichever command records them.
-_RANDOM_DETAILS: Final = ("key_id",)
 
 
 def find_changes(shown: Effect, executed: Effect, *, ignored: Collection[str] = ()) -> Iterator[str]:
     """Describe each executed action that was not shown, and each detail that differs and is not `ignored`."""
-    skipped = {*ignored, *_RANDOM_DETAILS}
     shown_details: dict[tuple[str, str], deque[Mapping[str, Any]]] = defaultdict(deque)
     for action in shown:
         shown_details[action["action"], action["subject"]].append(action["details"])
@@ -31,6 +28,8 @@ def find_changes(shown: Effect, executed: Effect, *, ignored: Collection[str] = 
         if not candidates:
             yield f"it would now also do this: {describe_effect([action])[0]}"
             continue
+        kind = all_actions().get(action["action"])
+        skipped = {*ignored, *(kind.random_ids if kind else ())}
         old = {name: value for name, value in candidates.popleft().items() if name not in skipped}
         new = {name: value for name, value in action["details"].items() if name in old}
         differences = _compare(

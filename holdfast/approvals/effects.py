@@ -2,6 +2,7 @@
 
 from accounting.actions.context import Effect
 from holdfast.approvals.catalogue import find_command
+from holdfast.approvals.records import review_of
 from holdfast.command_names import current_name
 
 
@@ -16,9 +17,7 @@ def effect_of(command: str) -> str:
 
 
 def title_of(command: str, effect: Effect | None) -> str:
-    """Return what a request asks for. A stored `shop add` registers a shop or changes its terms."""
-    title = _button(command) or current_name(command)
-    if command == "shop add" and effect:
-        is_new = any(action["action"] == "shop_added" for action in effect)
-        title = "register the shop" if is_new else "change the shop's terms"
+    """Return what a request asks for."""
+    find_title = review_of(command).title
+    title = find_title(effect) if find_title and effect else _button(command) or current_name(command)
     return title[:1].upper() + title[1:]

@@ -16,12 +16,15 @@ from accounting.errors import BadUsage
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.namespace import per_installation, schema_of
 from infra.postgres.states import ProposalState
+from infra.postgres.tables import operator_actions
 from infra.postgres.tables.approvals import MAX_REQUEST_CHARACTERS
 
 # The requests that only ask what another would lead to. No list shows them.
 CHECK: Final = "proposal check"
 # Notified when a proposal becomes ready for the `approvals` process.
 _CHANNEL: Final = "holdfast_proposals"
+# Far more than are logged between a request's commit and the page that reports it.
+_LATEST_ACTIONS: Final = 10_000
 
 _COLUMNS: Final = """
     proposal_id, command, content, sealed, why, as_json, state, proposed_by, proposed_login, proposed_at,
@@ -479,3 +482,18 @@ def find_one(connection: Connection, proposal_id: int) -> ShownProposal | None:
         text(f"SELECT {_SHOWN} FROM proposals WHERE proposal_id = :id"), {"id": proposal_id}
     ).one_or_none()
     return None if row is None else _shown_proposal_of(row)
+
+
+def find_logged_actions(connection: Connection, proposal_id: int, subject: str) -> Effect:
+    """Return the actions that a proposal has logged on a subject. No index has the proposal alone."""
+    log = operator_actions.c
+    query = select(log.action, log.subject, log.details).filter_by(subject=subject, proposal_id=proposal_id)
+    return [row._asdict() for row in connection.execute(query)]
+
+
+def has_logged_action(connection: Connection, proposal_id: int) -> bool:
+    """Return whether a request that has just finished has changed anything."""
+    log = operator_actions.c
+    # No index has the proposal, so only the end of the log is read.
+    latest = select(log.proposal_id).order_by(log.action_id.desc()).limit(_LATEST_ACTIONS).subquery()
+    return connection.scalar(select(latest).where(latest.c.proposal_id == proposal_id).limit(1)) is not None

@@ -32,8 +32,6 @@ from workers.shops.store import is_shop
 _P = proposals.c
 _A = operator_actions.c
 _M = recorded_messages.c
-# Far more than are logged between a request's commit and the page that reports it.
-_LATEST_ACTIONS: Final = 10_000
 _IS_LIVE: Final = _P.expires_at > func.statement_timestamp()
 # As text, so that the planner sees that the indexes of open proposals and of audits apply.
 _IS_OPEN: Final = literal_column("(state IN ('given', 'proposed', 'approved'))", Boolean)
@@ -154,13 +152,6 @@ def _is_about(kind: SubjectKind, subject: str) -> ColumnElement[bool]:
 
 def _is_logged_under(kind: SubjectKind, *subjects: str) -> ColumnElement[bool]:
     return and_(_A.subject.in_(subjects), _A.action.in_(find_action_names(kind)))
-
-
-def has_logged_action(connection: Connection, proposal_id: int) -> bool:
-    """Return whether a request that has just finished has changed anything."""
-    # No index has the proposal, so only the end of the log is read.
-    latest = select(_A.proposal_id).order_by(_A.action_id.desc()).limit(_LATEST_ACTIONS).subquery()
-    return connection.scalar(select(latest).where(latest.c.proposal_id == proposal_id).limit(1)) is not None
 
 
 @dataclass(frozen=True, slots=True)

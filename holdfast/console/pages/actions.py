@@ -18,16 +18,16 @@ from accounting.actions.policy import Approval
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from holdfast.approvals.checking import CheckRequest, Outcome, can_check
+from holdfast.approvals.records import review_of
 from holdfast.approvals.store import find_rules
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, show_spaces, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
 from holdfast.console.forms.fields import Field, FieldKind, build_command, describe_spaces, read_typed
 from holdfast.console.forms.subjects import IDENTIFIERS, IF_EMPTY, page_about, read_figures
+from holdfast.console.outcomes import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import Call, PageError, Visit, page, redirect
-from holdfast.office.staff.proposal_lists import BATCH
-from holdfast.office.staff.proposal_pages import await_outcome, has_changed
 from holdfast.rendering import render
 from infra.postgres.states import ProposalState
 
@@ -255,7 +255,7 @@ def _follow_proposal(visit: Visit, filled: _Filled, proposal_id: int) -> Respons
     if request.exit_code:
         return _show(visit, filled, request.complained or "the request was refused")
     # A batch's result is a list, which only its proposal's page shows.
-    if request.state == ProposalState.DONE and request.command != BATCH:
+    if request.state == ProposalState.DONE and not review_of(request.command).result_subject:
         is_changed = has_changed(visit, request.proposal_id)
         return _done(visit, filled, request.printed or "", request.complained or "", is_changed=is_changed)
     return redirect(link_to("proposal", None, str(request.proposal_id)))

@@ -13,6 +13,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.cards.order_store import find_orders
 from accounting.errors import BadUsage, CommandFailed
@@ -24,6 +25,8 @@ from holdfast.office.cards.actions import (
     SETTLEMENT_LINE_RESOLVED,
     SETTLEMENT_MATCHED,
 )
+from holdfast.office.cards.records import read_line_and_order, read_settling_entry
+from holdfast.office.shared_records import read_shop
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId
 from ledger.postings import Posting, PostingKind
@@ -154,6 +157,7 @@ class MatchSettlement(Command):
     policy = Policy("provider match", Approval.TWO, "matching a settlement")
     example = "acme-stripe po_1 2026-11-24/2 --why 'ticket 4711'"
     button = "match the settlement"
+    review = Review(records=[read_settling_entry])
     form = Form(
         "Match a settlement to its bank entry",
         "Leave the entry empty if the provider paid nothing because negative settlements offset this one.",
@@ -278,6 +282,7 @@ class ResolveLine(Command):
     policy = Policy("provider resolve", Approval.TWO, "resolving a settlement's line")
     example = "acme-stripe po_1 txn_7 --order o-1 --why 'ticket 4711'"
     button = "book the provider's line"
+    review = Review(records=[read_line_and_order])
     form = Form(
         "Resolve a settlement's line",
         "Apply the line to an order, or book its amount to the shop's platform balance.",
@@ -453,6 +458,7 @@ class BookDeposit(Command):
     policy = Policy("shop deposit", Approval.TWO, "booking a deposit")
     example = "mybank 2026-11-23/7 --shop acme --why 'ticket 4711'"
     button = "book the deposit"
+    review = Review(records=[read_shop])
     form = Form(
         "Book a shop's deposit",
         "A credit is added to the shop's fee balance, which pays its providers' fees. A debit is deducted.",

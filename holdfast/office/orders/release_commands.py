@@ -8,9 +8,11 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
+from accounting.actions.review import Review
 from accounting.actions.stop_store import ALL_SHOPS, PauseKind
 from accounting.actions.stops import EndsStop, Stop
 from holdfast.office.orders.actions import RELEASES_RESUMED
+from holdfast.office.orders.records import read_release_pause
 from workers.escrow.holds.resume import wake_paused
 from workers.escrow.interruptions import store
 
@@ -59,6 +61,7 @@ class ResumeReleases(EndsStop):
     policy = Policy("releases resume", Approval.TWO)
     example = "--shop acme --why 'ticket 4711'"
     button = "resume releases"
+    review = Review(records=[read_release_pause])
     may_change = frozenset({"due_holds"})
     form = Form(
         "Resume releases",

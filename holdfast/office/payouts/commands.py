@@ -14,6 +14,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result, command_line
+from accounting.actions.review import Review
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.errors import CommandFailed
@@ -28,6 +29,7 @@ from holdfast.office.payouts.actions import (
 )
 from holdfast.office.payouts.facts import read_withdrawal_facts
 from holdfast.office.payouts.proposed_reviews import Findings, read_proposed_warnings
+from holdfast.office.payouts.records import read_sent_withdrawal
 from holdfast.office.payouts.refusals import RejectionEffects, refuse_account
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from holdfast.office.payouts.review_checks import check_accounts
@@ -294,6 +296,7 @@ class RejectWithdrawal(_ReviewWithdrawal):
     policy = _review_policy("withdrawal reject", "amount_only")
     example = "acme w-1 --why 'ticket 4711'"
     button = "reject the withdrawal"
+    review = Review(is_rejection=True)
     form = Form("Reject a withdrawal", name="reject-withdrawal")
     verdict = ReviewVerdict.REJECT
 
@@ -347,6 +350,7 @@ class ResolveWithdrawal(ResolveInstruction):
     policy = resolution_policy("withdrawal end")
     example = "acme w-1 --not-paid --evidence 'the bank, by letter' --why 'ticket 4711'"
     button = "record the withdrawal's outcome"
+    review = Review(records=[read_sent_withdrawal])
     form = Form("Record a payout's outcome", RESOLUTION_TEXT)
     action = WITHDRAWAL_ENDED
 

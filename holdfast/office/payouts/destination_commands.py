@@ -1,5 +1,6 @@
 """Registers the bank accounts to which operators pay shops, and sellers who have none."""
 
+from dataclasses import replace
 from typing import Annotated
 
 from pydantic import TypeAdapter, ValidationError
@@ -12,6 +13,8 @@ from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
 from holdfast.office.payouts.actions import SHOP_DESTINATION_ADDED
+from holdfast.office.payouts.records import ACCOUNT_REVIEW, read_shop_accounts
+from holdfast.office.shared_records import read_shop
 from infra.crypto.destinations import destination_context, mask_destination
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
@@ -83,6 +86,7 @@ class AddShopDestination(Command):
     )
     example = "acme main --file account.json --why 'ticket 4711'"
     button = "add the shop's account"
+    review = replace(ACCOUNT_REVIEW, records=[read_shop, read_shop_accounts])
 
     shop: fields.ShopArgument
     destination: NewDestinationArgument

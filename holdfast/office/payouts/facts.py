@@ -5,7 +5,7 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.actions.command import WARNING, Facts
-from accounting.actions.result import command_line
+from accounting.actions.result import command_line, utc
 from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency
@@ -27,7 +27,6 @@ from workers.payout.withdrawals.reviews.decisions import (
     ReviewWarning,
     find_unseen,
 )
-from workers.payout.withdrawals.reviews.decisions import utc as utc  # noqa: PLC0414 - other subjects use it
 from workers.payout.withdrawals.reviews.store import is_approval_proposed, read_warnings
 
 # What a list of withdrawals cannot show among their warnings.

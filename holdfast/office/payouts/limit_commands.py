@@ -13,6 +13,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import Amount, common_currency, money
 from accounting.errors import BadUsage
@@ -20,6 +21,7 @@ from accounting.journal.postings import SellerCurrency
 from holdfast.office.payouts.actions import WITHDRAWAL_LIMITS_CHANGED
 from holdfast.office.payouts.forms import read_seller_limits, read_shop_limits
 from holdfast.office.payouts.terms_changes import TermsChange, lock_change, show_terms
+from holdfast.office.shared_records import read_shop
 from ledger.money import BASIS_POINTS
 from workers.payout.schedules.store import find_scheduling_shops
 from workers.payout.withdrawals import limit_store as store
@@ -189,6 +191,7 @@ class ChangeShopLimits(_ChangeLimits):
     policy = Policy("shop limits", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, remark=" to raise them")
     example = "acme --per-day '50000.00 EUR'"
     button = "change the shop's limits"
+    review = Review(records=[read_shop])
     form = Form("Change a shop's withdrawal limits", _LIMITS_TEXT, figures=read_shop_limits)
 
     @property

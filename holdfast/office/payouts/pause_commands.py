@@ -11,11 +11,13 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.actions.stop_store import ALL_SHOPS, PauseKind
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from holdfast.office.payouts.actions import PAYOUTS_RESUMED
+from holdfast.office.payouts.records import read_payout_pause
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import ShopId
 from workers.messages import CheckRefund, CheckTransfer, SubmitRefund, SubmitTransfer
@@ -78,6 +80,7 @@ class ResumePayouts(EndsStop):
     policy = Policy("payouts resume", Approval.TWO)
     example = "--shop acme --why 'ticket 4711'"
     button = "resume payouts"
+    review = Review(records=[read_payout_pause])
     # Payouts keep arriving during a pause.
     may_change = frozenset(
         {"ready_transfers", "unknown_transfers", "ready_refunds", "unknown_refunds", "leaving"}

@@ -23,6 +23,7 @@ from accounting.actions.form import Form
 from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import money, required_currency
 from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
@@ -35,6 +36,7 @@ from holdfast.office.payouts.actions import (
     SHOP_PAYOUT_REJECTED,
 )
 from holdfast.office.payouts.forms import read_payable
+from holdfast.office.payouts.records import read_sent_shop_payout
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import NO_SELLER
@@ -215,6 +217,7 @@ class RejectShopPayout(_ShopPayoutCommand):
     policy = Policy("shop payout reject", Approval.ONE, second_call=_CHECKER)
     example = "acme fees-11 --why 'ticket 4711'"
     button = "reject the shop's payout"
+    review = Review(is_rejection=True)
 
     def execute(self, context: Context) -> Result:
         stored = self._lock(context)
@@ -251,6 +254,7 @@ class ResolveShopPayout(ResolveInstruction):
     policy = resolution_policy("shop payout end")
     example = "acme fees-11 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
     button = "record the payout's outcome"
+    review = Review(records=[read_sent_shop_payout])
     form = Form("Record a shop payout's outcome", RESOLUTION_TEXT)
     action = SHOP_PAYOUT_ENDED
 

@@ -13,7 +13,8 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.kinds import ActionKind
 from accounting.actions.policy import Approval, Policy, Resource, SecondCall
-from accounting.actions.result import Result, command_line, moment
+from accounting.actions.result import Result, command_line, moment, utc
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import CommandFailed, NotYet
 from accounting.journal.balances import read_seller_balances
@@ -31,7 +32,8 @@ from holdfast.office.payouts.destination_commands import (
     read_account,
     register_account,
 )
-from holdfast.office.payouts.facts import read_seller_facts, utc
+from holdfast.office.payouts.facts import read_seller_facts
+from holdfast.office.payouts.records import ACCOUNT_REVIEW
 from infra.crypto.destinations import mask_destination
 from infra.crypto.encryption import DecryptionFailed
 from ledger.ids import SellerId, ShopId, derive_id
@@ -179,6 +181,7 @@ class AddSellerDestination(Command):
     )
     example = "acme s-1 final --file account.json --why 'ticket 4711'"
     button = "add the seller's account"
+    review = ACCOUNT_REVIEW
 
     shop: fields.ShopArgument
     seller: fields.SellerArgument
@@ -250,6 +253,7 @@ class ProposeSellerPayout(_SellerPayoutCommand):
     policy = Policy("seller payout propose", Approval.TWO_CALLS, second_call=_CHECKER)
     example = "acme s-1 --destination d-1"
     button = "pay the seller"
+    review = Review(template="proposed_seller_payout.html")
 
     def execute(self, context: Context) -> Result:
         before = store.find_seller_payouts(context.connection, self.shop, self.seller, lock=False)
@@ -308,6 +312,7 @@ class RejectSellerPayout(_SellerPayoutCommand):
     policy = Policy("seller payout reject", Approval.ONE, second_call=_CHECKER)
     example = "acme s-1 --destination d-1"
     button = "reject the seller's payout"
+    review = Review(is_rejection=True)
 
     def execute(self, context: Context) -> Result:
         rejected = reject_seller_payout(context.work, self.payee, by=context.operator, why=self.why)

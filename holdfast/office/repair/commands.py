@@ -16,6 +16,7 @@ from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import AMOUNT_HELP, money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
@@ -34,6 +35,7 @@ from holdfast.office.repair.actions import (
 )
 from holdfast.office.repair.overrides import check_overrides, read_override
 from holdfast.office.repair.paid_accounts import find_paid_destinations
+from holdfast.office.sellers.records import read_enrolment
 from infra.postgres.deployment import Gate
 from ledger.ids import SellerId
 from workers.escrow.disputes.refunds import refund_key_of
@@ -347,6 +349,7 @@ class ImportPayout(_ImportTransfer):
     )
     example = "--shop acme --withdrawal w-1 --seller s-1 --why 'ticket 4711'"
     button = "import the payout"
+    review = Review(records=[read_enrolment])
 
     withdrawal: Annotated[fields.ExternalId | None, Option(help="The withdrawal's id.")] = None
     transfer: Annotated[

@@ -9,6 +9,7 @@ import typer
 from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
+from accounting.actions.result import utc
 from accounting.amounts import money
 from accounting.errors import CommandFailed, unknown
 from accounting.journal.balances import SellerBalance, read_seller_balances
@@ -49,7 +50,6 @@ from workers.payout.identity.verification.store import CurrentVerdict, find_verd
 from workers.payout.pauses.freeze_store import FrozenSeller, find_frozen_sellers
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
-from workers.payout.withdrawals.reviews.decisions import utc
 from workers.query.sellers.balances import find_keys, read_balances
 from workers.shops.store import is_shop
 

@@ -11,12 +11,13 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, SecondCall
-from accounting.actions.result import Result
+from accounting.actions.result import Result, utc
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.balances import read_seller_balances
-from holdfast.office.payouts.facts import read_seller_facts, utc
+from holdfast.office.payouts.facts import read_seller_facts
 from holdfast.office.sellers.actions import (
     PASSWORD_RESET_CANCELLED,
     PASSWORD_RESET_DECLINED,
@@ -24,6 +25,7 @@ from holdfast.office.sellers.actions import (
     PASSWORD_RESET_PROPOSED,
     SELLER_UNLOCKED,
 )
+from holdfast.office.sellers.records import read_enrolment
 from infra.postgres.engine import read_now
 from ledger.ids import SellerId
 from ledger.names import is_same_person
@@ -61,6 +63,7 @@ class UnlockSeller(EndsStop):
     policy = Policy("seller unlock", Approval.TWO, area=Area.SENDERS)
     example = "acme s-1 --why 'ticket 4711'"
     button = "unlock the seller"
+    review = Review(records=[read_enrolment])
     form = Form("Unlock a seller", name="unlock")
 
     shop: fields.ShopArgument

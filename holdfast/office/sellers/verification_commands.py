@@ -11,9 +11,11 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import CommandFailed
 from holdfast.office.sellers.actions import SELLER_UNVERIFIED, SELLER_VERIFIED
+from holdfast.office.sellers.records import read_enrolment
 from ledger.ids import new_id
 from ledger.states import Verification
 from workers.payout.gate.reports import with_stop_report
@@ -53,6 +55,7 @@ class VerifySeller(_RecordVerdict, EndsStop):
     )
     example = "acme s-1 --reference case-4711 --why 'ticket 4711'"
     button = "verify the seller"
+    review = Review(records=[read_enrolment])
     form = Form(
         "Verify a seller",
         "The seller can be paid, unless they are frozen. The last verified name is kept. If there is none,"

@@ -14,7 +14,9 @@ SHOP_RESUMED: Final = ActionKind("shop_resumed", SubjectKind.SHOP, "shop resumed
 SHOP_CLOSED: Final = ActionKind("shop_closed", SubjectKind.SHOP, "shop closed")
 SHOP_COLLECTION_ADDED: Final = ActionKind("shop_collection_added", SubjectKind.SHOP, "shop collection added")
 SHOP_COLLECTION_ENDED: Final = ActionKind("shop_collection_ended", SubjectKind.SHOP, "shop collection ended")
-SHOP_PAGE_ENABLED: Final = ActionKind("shop_page_enabled", SubjectKind.SHOP, "shop page enabled")
+SHOP_PAGE_ENABLED: Final = ActionKind(
+    "shop_page_enabled", SubjectKind.SHOP, "shop page enabled", random_ids=("key_id",)
+)
 BALANCES_CARRIED_OVER: Final = ActionKind(
     "balances_carried_over",
     SubjectKind.ENTRY,
@@ -54,11 +56,17 @@ SHOP_WEBHOOK_RETRIED: Final = ActionKind("shop_webhook_retried", SubjectKind.SHO
 SHOP_WEBHOOK_REMOVED: Final = ActionKind("shop_webhook_removed", SubjectKind.SHOP, "shop webhook removed")
 EVENTS_REPLAYED: Final = ActionKind("events_replayed", SubjectKind.SHOP, "events replayed")
 
-SHOP_KEY_ADDED: Final = ActionKind("shop_key_added", SubjectKind.SHOP, "shop key added")
-SHOP_API_KEY_ADDED: Final = ActionKind("shop_api_key_added", SubjectKind.SHOP, "shop API key added")
+SHOP_KEY_ADDED: Final = ActionKind(
+    "shop_key_added", SubjectKind.SHOP, "shop key added", random_ids=("key_id",)
+)
+SHOP_API_KEY_ADDED: Final = ActionKind(
+    "shop_api_key_added", SubjectKind.SHOP, "shop API key added", random_ids=("key_id",)
+)
 SHOP_KEY_REVOKED: Final = ActionKind("shop_key_revoked", SubjectKind.SHOP, "shop key revoked")
 SHOP_KEY_EXPIRES: Final = ActionKind("shop_key_expires", SubjectKind.SHOP, "shop key expires")
 BANK_ADDED: Final = ActionKind("bank_added", SubjectKind.BANK, "bank added")
-BANK_KEY_ADDED: Final = ActionKind("bank_key_added", SubjectKind.BANK, "bank key added")
+BANK_KEY_ADDED: Final = ActionKind(
+    "bank_key_added", SubjectKind.BANK, "bank key added", random_ids=("key_id",)
+)
 BANK_KEY_REVOKED: Final = ActionKind("bank_key_revoked", SubjectKind.BANK, "bank key revoked")
 BANK_KEY_EXPIRES: Final = ActionKind("bank_key_expires", SubjectKind.BANK, "bank key expires")

@@ -8,10 +8,13 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money
 from accounting.errors import unknown
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.actions import SHOP_CLOSED, SHOP_RESUMED, SHOP_SUSPENDED
+from holdfast.office.shops.records import read_what_remains
 from holdfast.office.shops.remaining_store import RemainingBalance, find_remaining
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
@@ -75,6 +78,7 @@ class ResumeShop(_EndsSuspension):
 
     policy = Policy("shop resume", Approval.ONE, area=Area.SETTINGS)
     example = "acme --why 'ticket 4711'"
+    review = Review(records=[read_shop])
     form = Form("Resume a shop", "Its releases stay paused until they are resumed too.")
 
     why: fields.RequiredWhyOption
@@ -102,6 +106,7 @@ class CloseShop(_EndsSuspension):
     policy = Policy("shop close", Approval.TWO, "closing a shop", area=Area.SETTINGS)
     example = "acme --why 'ticket 4711'"
     button = "close the shop"
+    review = Review(records=[read_shop, read_what_remains])
     form = Form("Close a shop")
 
     def execute(self, context: Context) -> Result:

@@ -13,8 +13,10 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.actions import SHOP_KEY_REVOKED, SHOP_PAGE_ENABLED
 from holdfast.office.shops.keys.store import end_sender_key
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
@@ -62,6 +64,7 @@ class EnablePage(EndsStop):
     )
     example = "acme --name 'Acme Market'"
     button = "enable the shop's seller page"
+    review = Review(records=[read_shop])
     form = Form(
         "Enable a shop's seller page",
         "The page can then send the requests of sellers to whom the shop has given a link.",

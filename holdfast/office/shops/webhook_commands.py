@@ -17,7 +17,9 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.errors import BadUsage, CommandFailed, NotYet, unknown
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.actions import (
     SHOP_WEBHOOK_REMOVED,
     SHOP_WEBHOOK_RETRIED,
@@ -97,6 +99,7 @@ class SetWebhook(Command):
     )
     example = "acme --url https://acme.example.com/webhooks"
     button = "set the shop's webhook endpoint"
+    review = Review(records=[read_shop])
     form = Form(
         "Change a shop's webhook endpoint",
         "The endpoint keeps its secret and its undelivered events. Without types, it gets all events.",
@@ -237,6 +240,7 @@ class SendTestWebhook(Command):
 
     policy = Policy("shop webhook test", Approval.ONE, area=Area.SENDERS)
     example = "acme"
+    review = Review(records=[read_shop])
     form = Form("Send a test webhook")
 
     shop: fields.ShopArgument
@@ -265,6 +269,7 @@ class RetryWebhook(Command):
 
     policy = Policy("shop webhook retry", Approval.ONE, area=Area.SENDERS)
     example = "acme"
+    review = Review(records=[read_shop])
     form = Form("Retry a shop's webhooks")
 
     shop: fields.ShopArgument
@@ -283,6 +288,7 @@ class RemoveWebhook(Command):
 
     policy = Policy("shop webhook remove", Approval.ONE, area=Area.SETTINGS)
     example = "acme"
+    review = Review(records=[read_shop])
     may_change = frozenset({"events"})
     form = Form("Remove a shop's webhook endpoint")
 

@@ -14,6 +14,7 @@ from accounting.actions.fields import Argument, Option, amount_option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Role
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import money, required_currency
 from accounting.errors import BadUsage, CommandFailed
@@ -27,6 +28,7 @@ from holdfast.office.staff.actions import (
     PRODUCTION_UNGUARDED,
     SAFEGUARD_ACCEPTED,
 )
+from holdfast.office.staff.records import read_operators
 from infra.postgres.deployment import Gate, guard_terms
 from infra.postgres.namespace import schema_of
 from infra.postgres.roles import role_name
@@ -62,6 +64,7 @@ class AddOperator(EndsStop):
     )
     example = "anna --login anna --role finance --why 'ticket 4711'"
     button = "grant the roles"
+    review = Review(records=[read_operators])
 
     name: NameArgument
     login: Annotated[fields.Text, Option(help="The database login, a member of holdfast_operator.")]

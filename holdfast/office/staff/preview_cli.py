@@ -9,27 +9,26 @@ from typing import Annotated, Any
 import typer
 
 from accounting.actions.command import Facts
+from accounting.actions.review import Record
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from holdfast.approvals.api import Preview
 from holdfast.approvals.describe import describe_approval
+from holdfast.approvals.records import review_of
 from holdfast.approvals.store import ShownProposal
 from holdfast.cli.command_line import example
 from holdfast.cli.declarations import subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import connected
-from holdfast.office.bank.files.proposed import ADD_BANK_FILES
 from holdfast.office.staff.proposal_cli import ProposalArgument
 from holdfast.office.staff.proposal_commands import (
     DIFFERENT_ACCOUNT,
-    REGISTER_AN_ACCOUNT,
     ShowProposedAccount,
     ShowProposedEntries,
     describe_whole_account,
     is_same_number,
 )
-from holdfast.office.staff.proposal_records import Record
 from infra.postgres.states import ProposalState
 
 
@@ -133,9 +132,6 @@ def _print_preview(preview: Preview) -> None:
 
 
 def _print_next_steps(proposal: ShownProposal) -> None:
-    show_it = f"holdfast proposal show {proposal['proposal']}"
-    if proposal["command"] in REGISTER_AN_ACCOUNT:
-        print_line(f"check the whole account first: {show_it} --account NUMBER")
-    if proposal["command"] == ADD_BANK_FILES:
-        print_line(f"compare it with your own login at the bank first: {show_it} --entries")
+    if next_step := review_of(proposal["command"]).next_step:
+        print_line(next_step.format(show=f"holdfast proposal show {proposal['proposal']}"))
     print_line(describe_approval(proposal))

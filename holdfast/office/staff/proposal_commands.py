@@ -13,6 +13,7 @@ from accounting.actions.policy import Actor, Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
 from holdfast.approvals import store
+from holdfast.approvals.records import review_of
 from holdfast.approvals.request_files import decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.office.bank.files.adding_commands import AddBankFiles, require_same_terms
@@ -20,8 +21,6 @@ from holdfast.office.bank.files.dry_runs import read_dry_run, request_dry_run, r
 from holdfast.office.payouts.destination_commands import read_account
 from holdfast.office.staff.actions import PROPOSED_ACCOUNT_VIEWED, PROPOSED_ENTRIES_VIEWED
 
-# Other commands' files are secrets, and are never disclosed.
-REGISTER_AN_ACCOUNT: Final = frozenset({"shop destination add", "seller destination add"})
 DIFFERENT_ACCOUNT: Final = "the proposal has a different account number than you typed: do not approve it"
 _LABELS: Final = {"iban": "IBAN", "bic": "BIC", "holder_name": "Holder"}
 
@@ -41,7 +40,7 @@ class ShowProposedAccount(Disclosure):
     def disclose(self, context: Context) -> Mapping[str, object]:
         number = self.proposal
         found = store.find_proposal(context.connection, number, with_files=True)
-        if found is None or found.command not in REGISTER_AN_ACCOUNT:
+        if found is None or not review_of(found.command).has_account:
             raise CommandFailed(f"proposal {number} registers no payout account")
         files = _decrypt_for_approver(context, found, "account")
         name = found.content["file"]

@@ -8,36 +8,30 @@ from typing import Final
 from starlette.responses import Response
 
 from accounting.actions.command import Facts
+from accounting.actions.context import Effect
+from accounting.actions.review import ProposalList, Proposed
 from accounting.errors import CommandFailed
-from holdfast.approvals.api import Operator
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.effects import effect_of, title_of
-from holdfast.approvals.store import Proposal, find_one, find_proposal
+from holdfast.approvals.records import find_done, review_of
+from holdfast.approvals.store import ShownProposal, find_one, find_proposal
 from holdfast.command_names import current_name
 from holdfast.console.changes import as_pairs, describe_action
 from holdfast.console.downloads import Download
 from holdfast.console.formats import capitalized, link_to
+from holdfast.console.outcomes import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import Call, PageError, Visit, page, redirect
-from holdfast.office.action_log import find_proposals, has_logged_action
-from holdfast.office.bank.files.left_out_commands import FailLeftOutPayments
-from holdfast.office.bank.files.proposed import ADD_BANK_FILES
-from holdfast.office.bank.files.signing import can_show_payees
+from holdfast.office.action_log import find_proposals
 from holdfast.office.staff.proposal_commands import (
     DIFFERENT_ACCOUNT,
-    REGISTER_AN_ACCOUNT,
     ShowProposedAccount,
     ShowProposedEntries,
     describe_whole_account,
     is_same_number,
 )
-from holdfast.office.staff.proposal_lists import BatchList, find_done, find_list
 from infra.postgres.states import ProposalState
 
-# How long a page waits for the `approvals` process before it shows the request as queued.
-WAIT_SECONDS: Final = 5.0
-# For a command that takes longer, such as the dry run of a statement. Proxies give up after a minute.
-_LONGEST_WAIT_SECONDS: Final = 45.0
 _MAX_DIGITS: Final = 18
 
 
@@ -78,13 +72,14 @@ def show_proposal(
     number = _number(visit)
     preview = visit.act().review(number)
     proposal = preview.proposal
+    review = review_of(proposal["command"])
     done = preview.done
-    listed = find_list(proposal["command"], proposal["effect"], done)
+    listed = _find_list(proposal, done)
     with visit.reading() as connection:
         # A batch that found nothing to propose has no list. Only its output says what it left out.
         empty_batch = find_proposal(connection, number) if done is not None and listed is None else None
-        is_left_out = proposal["command"] == FailLeftOutPayments.policy.name
-        has_payees = is_left_out and can_show_payees(connection, proposal["content"]["file"])
+        about = Proposed(connection, proposal["content"], proposal["proposed_at"], proposal["effect"] or ())
+        has_template = review.template and (review.has_template is None or review.has_template(about))
     return visit.render(
         "proposal",
         status,
@@ -93,22 +88,24 @@ def show_proposal(
         title=preview.title,
         facts=preview.facts,
         records=preview.records,
-        has_account=proposal["command"] in REGISTER_AN_ACCOUNT,
+        review=review,
+        has_template=has_template,
         account=account,
-        has_entries=proposal["command"] == ADD_BANK_FILES,
-        has_payees=has_payees,
         effect=effect_of(proposal["command"]),
-        is_rejection=proposal["command"].endswith(" reject"),
         command=current_name(proposal["command"]),
         explanation=_explain(proposal["command"]),
         options=as_pairs(proposal["content"]),
         changes=[describe_action(action) for action in proposal["effect"] or ()],
         done=None if done is None else [describe_action(action) for action in done],
-        has_list=listed is not None,
-        batch=listed if isinstance(listed, BatchList) else None,
+        listed=listed,
         output=(empty_batch.printed or "").splitlines() if empty_batch else [],
         problem=capitalized(problem),
     )
+
+
+def _find_list(proposal: ShownProposal, done: Effect | None) -> ProposalList | None:
+    find_list = review_of(proposal["command"]).find_list
+    return None if find_list is None else find_list(proposal["effect"] or (), done)
 
 
 def download_list(visit: Visit) -> Response:
@@ -125,7 +122,7 @@ def download_list(visit: Visit) -> Response:
                 state=proposal["state"],
                 content=proposal["content"],
             )
-            listed = find_list(proposal["command"], proposal["effect"], done)
+            listed = _find_list(proposal, done)
     if not listed:
         raise PageError.not_found(f"list in proposal {number}")
     return Download(visit, listed.export, "proposal", number, listed.shop, has_prose=True)
@@ -135,19 +132,6 @@ def _explain(command: str) -> str:
     """Return the first paragraph of a command's help."""
     kind = all_commands().get(command)
     return " ".join((kind.__doc__ or "").strip().partition("\n\n")[0].split()) if kind else ""
-
-
-def await_outcome(operator: Operator, number: int) -> Proposal | None:
-    """Wait for the `approvals` process; None if the request is still queued."""
-    try:
-        return operator.wait(number, seconds=WAIT_SECONDS, at_most_seconds=_LONGEST_WAIT_SECONDS)
-    except CommandFailed:
-        return None
-
-
-def has_changed(visit: Visit, number: int) -> bool:
-    with visit.reading() as connection:
-        return has_logged_action(connection, number)
 
 
 def approve(visit: Visit) -> Response:

@@ -12,10 +12,12 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from holdfast.office.payouts.resolution import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from holdfast.office.suspense.actions import CREDIT_RETURN_ENDED, RETURN_MATCHED
+from holdfast.office.suspense.records import read_returns
 from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind
 from workers.messages import ReconcileEntries
@@ -105,6 +107,7 @@ class ResolveCreditReturn(ResolveInstruction):
     policy = resolution_policy("suspense end")
     example = "house 6b50d878-0000000001 --paid --evidence 'statement 231, line 7' --why 'ticket 4711'"
     button = "record the return's outcome"
+    review = Review(records=[read_returns])
     form = Form("Record a return's outcome", RESOLUTION_TEXT)
     action = CREDIT_RETURN_ENDED
 

@@ -12,6 +12,7 @@ from accounting.actions.fields import Argument, FileLimit
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import CommandFailed, NotYet
 from banks.iso20022.added import store
@@ -20,6 +21,7 @@ from banks.iso20022.added.preview import PATIENCE_SECONDS, MemberPreview, Totals
 from banks.iso20022.added.store import AddedFile
 from holdfast.office.bank.actions import BANK_FILES_ADDED
 from holdfast.office.bank.files.dry_runs import read_dry_run, request_dry_run
+from holdfast.office.bank.files.proposed import read_added_files
 
 _ADD_AGAIN: Final = "nothing is booked: add the file again"
 
@@ -35,6 +37,13 @@ class AddBankFiles(Command):
     policy = Policy("bank files add", Approval.TWO, "adding a bank's file")
     example = "statement.xml --why 'statements up to yesterday'"
     button = "book the statements"
+    review = Review(
+        records=[read_added_files],
+        template="proposed_files.html",
+        next_step="compare it with your own login at the bank first: {show} --entries",
+        caution="Compare it with the bank first. An invented credit funds an order, and an invented"
+        " rejection lets a seller be paid twice.",
+    )
     is_compared = False
     form = Form(
         "Add a statement",

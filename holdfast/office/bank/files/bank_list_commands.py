@@ -16,6 +16,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Figures, Form, Values
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from banks.iso20022.formats.messages import Unreadable
@@ -24,6 +25,7 @@ from banks.iso20022.payments import completeness_store as store
 from banks.iso20022.payments.bank_list import ListedFile, describe_period, read_bank_list
 from banks.iso20022.payments.completeness_store import FileTotal, Proof
 from holdfast.office.bank.actions import BANK_LIST_CONFIRMED
+from holdfast.office.bank.records import read_confirmed_list
 from schemas.fields import format_rfc3339
 
 _NAMED_AT_MOST: Final = 20
@@ -59,6 +61,7 @@ class ConfirmBankList(Command):
     policy = Policy("bank files confirm", Approval.TWO, "confirming the bank's list of payment files")
     example = "--none-in-transit --count 2 --total '300.00 EUR' --evidence 'the online banking'"
     button = "confirm the bank's list"
+    review = Review(records=[read_confirmed_list])
     form = Form(
         "Confirm which payment files the bank has",
         "Look in the online banking, or ask the bank, for all payment files received in the period below,"

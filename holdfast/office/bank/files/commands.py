@@ -11,6 +11,7 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line, moment
+from accounting.actions.review import Review
 from accounting.errors import CommandFailed
 from banks.iso20022.calendar_store import find_days_by_hand, find_paying_calendar
 from banks.iso20022.payments import completeness_store, file_store
@@ -34,6 +35,7 @@ from holdfast.office.bank.files.safeguards import (
     require_no_debit,
     require_statements,
 )
+from holdfast.office.bank.records import read_missing_files, read_payment_file
 from workers.payout.gate.store import find_open_transfers_by_id
 
 FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
@@ -91,6 +93,7 @@ class CancelHeldPayments(Command):
     policy = Policy("bank files cancel", Approval.TWO, "failing payments that the bank holds")
     example = "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'the bank, by letter'"
     button = "fail the payments"
+    review = Review(records=[read_payment_file])
     form = Form(
         "Fail payments that the bank will not make",
         "This cancels nothing at the bank, and the money can be withdrawn again. First get the bank's written"
@@ -191,6 +194,7 @@ class ResolveBankFile(Command):
     policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
     example = "HFNR6JLFHCQEWMJW --outcome resend --evidence 'the bank, by letter'"
     button = "resolve the file"
+    review = Review(records=[read_payment_file])
     # `_require_unpaid` refuses a file that has left `out`, unless the bank has confirmed that it has it.
     may_change = frozenset({"waits_in_out"})
     form = Form(
@@ -308,6 +312,7 @@ class DiscardBankFile(Command):
     policy = Policy("bank files discard", Approval.TWO, "discarding a payment file")
     example = "HFNR6JLFHCQEWMJW --why 'ticket 4711'"
     button = "discard the file"
+    review = Review(records=[read_payment_file])
     form = Form("Discard a payment file that a stop holds")
 
     file: FileArgument
@@ -346,6 +351,7 @@ class DeclareFilesLost(Command):
     policy = Policy("bank files lost", Approval.TWO, "declaring payment files lost")
     example = "--why 'ticket 4711'"
     button = "declare the files lost"
+    review = Review(records=[read_missing_files])
 
     def execute(self, context: Context) -> Result:
         lost = file_store.give_up_bank_files(context.connection)

@@ -13,6 +13,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
+from accounting.actions.review import Review
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.errors import CommandFailed
@@ -29,6 +30,7 @@ from holdfast.office.bank.actions import (
     DEBIT_ASSIGNED,
 )
 from holdfast.office.bank.files.commands import FileArgument
+from holdfast.office.bank.records import read_payment_file
 from ledger.names import is_same_person
 from workers.banking.debit_store import find_debits_in_suspense
 from workers.payment.statement_entries import suspense_store
@@ -50,6 +52,7 @@ class MatchFile(Command):
     policy = Policy("suspense match-file", Approval.TWO, "assigning a debit to a payment file")
     example = "house 6b50d878-0000000002 --file HFNR6JLFHCQEWMJW --why 'the bank, by letter'"
     button = "assign the debit to the file"
+    review = Review(records=[read_payment_file])
     form = Form(
         "Assign a debit to a payment file",
         "Ask the bank which order it executed. The amount is no proof: an older file of the same amount may"
@@ -181,6 +184,7 @@ class ReviewPayees(Command):
     )
     example = "HFNR6JLFHCQEWMJW --payment 27b25d14 --finding 'the bank forwarded it after a merger'"
     button = "record the finding"
+    review = Review(records=[read_payment_file])
     form = Form(
         "Record where a payment went",
         "The debit names another account than the payment file. Ask the bank where the money went. This moves"

@@ -14,6 +14,7 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import CommandFailed, NotYet
 from banks.iso20022.payments import file_store
@@ -23,6 +24,8 @@ from banks.iso20022.payments.left_out import choose_by_amount, may_be_another_ch
 from holdfast.office.bank.files.commands import FileArgument, fail_payments
 from holdfast.office.bank.files.debit_commands import lock_debit, queue_assignment, require_unassigned
 from holdfast.office.bank.files.safeguards import require_no_debit, require_statements
+from holdfast.office.bank.files.signing import can_show_payees
+from holdfast.office.bank.records import read_payment_file
 from holdfast.office.payouts.whereabouts import LEFT_OUT_COMMAND
 from workers.banking.debit_store import find_bank_of_debit, find_debits_of_account
 from workers.payout.gate.reports import describe_transfers
@@ -59,6 +62,11 @@ class FailLeftOutPayments(Command):
     policy = Policy(LEFT_OUT_COMMAND, Approval.TWO, "failing payments that were left out of a file")
     example = "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'deleted in the online banking'"
     button = "fail the payments that were left out"
+    review = Review(
+        records=[read_payment_file],
+        template="proposed_left_out.html",
+        has_template=lambda about: can_show_payees(about.connection, about.options["file"]),
+    )
     confirms_warnings = True
     form = Form(
         "Fail payments that were left out",

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from accounting.actions.command import WARNING, Facts
-from accounting.actions.context import Effect
+from accounting.actions.review import Proposed, Record
 from accounting.amounts import money
 from banks.iso20022.added.preview import Change, Totals, describe_other_account
 from banks.iso20022.formats.messages import MessageKind
@@ -18,24 +18,26 @@ _LABELS: Final = {
 }
 
 
-def describe_added_files(effect: Effect) -> Iterator[tuple[str, Facts]]:
-    """Yield a title and facts for each statement and status report, and for the payments of each file."""
-    for member in sorted(effect[0]["details"]["preview"]["members"], key=_first_day):
+def read_added_files(about: Proposed) -> Iterator[Record]:
+    """Yield a record for each statement and status report, and for the payments of each file."""
+    for member in sorted(about.effect[0]["details"]["preview"]["members"], key=_first_day):
         file = member["file"]
         payments = [(WARNING, describe_other_account(paid)) for paid in member.get("other_accounts", ())]
         payments += map(_describe_payment, member["payments"])
         if member["kind"] == MessageKind.STATUS:
-            about = ", ".join(member["payment_files"]) or "none of Holdfast's payment files"
+            payment_files = ", ".join(member["payment_files"]) or "none of Holdfast's payment files"
             unchanged = [("Payments", "it fails none")]
-            yield "Status report", [("File", file), ("About", about), *(payments or unchanged)]
+            yield Record(
+                "Status report", [("File", file), ("About", payment_files), *(payments or unchanged)]
+            )
             continue
         for statement in member["statements"]:
-            yield _title(statement), [("File", file), *_describe_statement(statement)]
+            yield Record(_title(statement), [("File", file), *_describe_statement(statement)])
         if lines := member.get("earlier_lines"):
             earlier = f"{lines:,}: parts of booked batches, or entries that were in doubt"
-            yield "Entries of earlier files", [("File", file), ("New", earlier)]
+            yield Record("Entries of earlier files", [("File", file), ("New", earlier)])
         if payments:
-            yield f"Payments in {file}", payments
+            yield Record(f"Payments in {file}", payments)
 
 
 def _first_day(member: Mapping[str, Any]) -> str:

@@ -11,11 +11,13 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, Resource
-from accounting.actions.result import Result, Table
+from accounting.actions.result import Result, Table, utc
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import NotYet
 from holdfast.office.payouts.actions import WITHDRAWAL_BATCH_APPROVED
 from holdfast.office.payouts.batches.decisions import Mentioned, find_resets
+from holdfast.office.payouts.batches.records import find_batch_list, read_batch
 from holdfast.office.payouts.batches.selection import BatchSelection, lock_and_select
 from infra.postgres.engine import read_now
 from workers.payout.identity.destinations.accounts import find_shared_accounts
@@ -28,7 +30,6 @@ from workers.payout.withdrawals.reviews.decisions import (
     Cause,
     ReviewWarning,
     name_sellers,
-    utc,
 )
 from workers.payout.withdrawals.reviews.store import find_key_revoked_at
 from workers.payout.withdrawals.store import PendingWithdrawal
@@ -70,6 +71,9 @@ class ApproveWithdrawalBatch(Command):
     )
     example = "acme --currency EUR --why 'ticket 4711'"
     button = "pay these withdrawals"
+    review = Review(
+        records=[read_batch], template="proposed_batch.html", result_subject="shop", find_list=find_batch_list
+    )
     is_compared = False
     form = Form("Approve withdrawals over the shop's limit")
     confirms_warnings = True

@@ -16,9 +16,11 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
+from accounting.actions.review import Review
 from accounting.errors import ApprovalRequired, BadUsage, CommandFailed
 from holdfast.office.repair.actions import MESSAGE_DISCARDED, MESSAGE_REPLAYED
 from holdfast.office.repair.quarantine import store
+from holdfast.office.repair.quarantine.records import read_messages
 from holdfast.office.repair.quarantine.republishing import NotReplayable, replayed_message
 from holdfast.office.repair.quarantine.store import Record, RecordFilter
 from infra.messaging.recorded_messages import close_records
@@ -167,6 +169,7 @@ class DiscardMessages(_OnRecords):
     )
     example = "--reason bad_signature --why 'ticket 4711'"
     button = "discard the messages"
+    review = Review(records=[read_messages])
     form = Form(
         "Discard a message",
         "It is closed without being processed. Discarding a bank's message needs two operators.",

@@ -8,12 +8,15 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.actions import BALANCES_CARRIED_OVER
 from holdfast.office.shops.carry_over import store
 from holdfast.office.shops.carry_over.balance_files import BadBalanceFile, BalanceList, read_balances
 from holdfast.office.shops.carry_over.decisions import is_total_label
+from holdfast.office.shops.carry_over.records import find_carry_over_list, read_carried_balances
 from holdfast.office.shops.carry_over.review import (
     describe_doubts,
     describe_erased,
@@ -45,6 +48,7 @@ class CarryOverBalances(Command):
     policy = Policy("shop carry-over", Approval.TWO, "carrying over balances")
     example = "acme mybank 2026-11-23/7 --file balances.csv --why 'ticket 4711'"
     button = "carry the balances over"
+    review = Review(records=[read_shop, read_carried_balances], find_list=find_carry_over_list)
     # The approver sees these as of now.
     may_change = frozenset({"known", "enrolled", WARNING})
 

@@ -11,6 +11,7 @@ from sqlalchemy import Connection
 from accounting.actions.fields import RawFile
 from accounting.actions.result import Result
 from accounting.amounts import money
+from holdfast.office.payouts.payee_store import Enrolment, find_enrolments
 from holdfast.office.shops.carry_over import store
 from holdfast.office.shops.carry_over.balance_files import BalanceList
 from holdfast.office.shops.carry_over.decisions import find_doubts, without_zeros
@@ -28,7 +29,7 @@ class ListedSellers:
     known: set[SellerId]
     # The ids that look wrong, each with the cause.
     doubts: dict[SellerId, str]
-    enrolments: list[store.Enrolment]
+    enrolments: list[Enrolment]
     carried: list[store.CarriedBalance]
 
 
@@ -44,7 +45,7 @@ def review_sellers(
     return ListedSellers(
         known=listed & known,
         doubts=find_doubts(amounts_minor, known=known, similar=similar),
-        enrolments=store.find_enrolments(connection, shop_id, listed),
+        enrolments=find_enrolments(connection, shop_id, listed),
         carried=[balance for balance in carried if balance.seller_id in listed],
     )
 

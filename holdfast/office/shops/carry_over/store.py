@@ -32,31 +32,6 @@ def find_named_order(connection: Connection, credit_id: UUID) -> OrderKey | None
     return None if row is None else (row.shop_id, row.order_id)
 
 
-class Enrolment(NamedTuple):
-    seller_id: SellerId
-    enrolled_at: datetime
-    is_erased: bool
-
-
-def find_enrolments(
-    connection: Connection, shop_id: ShopId, seller_ids: Collection[SellerId]
-) -> list[Enrolment]:
-    """Return those of these sellers who are enrolled or erased, the latest enrolment first."""
-    rows = connection.execute(
-        text(f"""
-            SELECT found.* FROM unnest(CAST(:sellers AS text[])) AS id, LATERAL (
-                SELECT seller_id, enrolled_at, erased_at IS NOT NULL FROM sellers
-                WHERE (shop_id, seller_id) = (:shop, id) {FENCE}
-            ) AS found ORDER BY enrolled_at DESC, seller_id
-        """),
-        {"shop": shop_id, "sellers": text_array([*seller_ids])},
-    )
-    return [
-        Enrolment(seller_id=seller_id, enrolled_at=enrolled_at, is_erased=is_erased)
-        for seller_id, enrolled_at, is_erased in rows
-    ]
-
-
 def find_known_sellers(
     connection: Connection, shop_id: ShopId, seller_ids: Collection[SellerId]
 ) -> set[SellerId]:

@@ -12,7 +12,9 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
+from accounting.actions.review import Review
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
 from holdfast.office.shops.actions import SHOP_COLLECTION_ADDED, SHOP_COLLECTION_ENDED
 from ledger.ids import ShopId
@@ -61,6 +63,8 @@ GraceOption = Annotated[
 
 class _CollectionCommand(Command):
     shop: fields.ShopArgument
+
+    review = Review(records=[read_shop])
     prefix: PrefixOption = None
     account: AccountOption = None
     bank: BankOption = None

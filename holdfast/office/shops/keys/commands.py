@@ -14,8 +14,10 @@ from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.actions import BANK_ADDED, SHOP_API_KEY_ADDED
 from holdfast.office.shops.keys.stops import KEY_ADDED, stop_of_keys
 from holdfast.office.shops.keys.store import end_sender_key
@@ -170,6 +172,7 @@ class AddShopKey(_AddKey, _OfShop):
     policy = Policy("shop key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
     example = "acme --scope orders --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
     button = "add the shop's key"
+    review = Review(records=[read_shop])
     form = Form("Add a shop's signing key")
 
     scope: Annotated[
@@ -197,6 +200,7 @@ class AddShopApiKey(_OfShop, EndsStop):
     policy = Policy("shop api-key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
     example = "acme --scope orders --scope sellers"
     button = "add the shop's API key"
+    review = Review(records=[read_shop])
     form = Form("Add a shop's API key", "The shop generates the key, and gives you its public half.")
 
     scope: Annotated[

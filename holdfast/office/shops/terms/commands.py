@@ -12,10 +12,12 @@ from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.actions.review import Review
 from accounting.actions.stops import EndsStop, Stop
 from accounting.amounts import common_currency, money
 from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.platform_balance import find_cost_limits
+from holdfast.office.shared_records import read_shop
 from holdfast.office.shops.actions import (
     SHOP_ADDED,
     SHOP_CREDIT_LIMIT_CHANGED,
@@ -75,6 +77,8 @@ _LOWERING_OPTIONS: Final = frozenset(
 
 class SetTerms(EndsStop):
     """The options of a shop's terms, and how `shop create` and `shop update` store them."""
+
+    review = Review(records=[read_shop])
 
     shop: fields.ShopArgument
     protection_days: Annotated[

@@ -8,7 +8,7 @@ import pytest
 from accounting.retention.personal_data import blank_bank_texts
 from banks.iso20022.payments import retention_store
 from banks.iso20022.statements.feed import JournalFeed
-from holdfast.office.staff.proposal_records import read_records
+from holdfast.approvals.records import read_records
 from holdfast.office.suspense.commands import SplitCredit
 from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
 from tests.workflow_support import iso_files as iso

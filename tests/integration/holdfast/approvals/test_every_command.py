@@ -170,9 +170,7 @@ def assert_reviewable(staff, name, number):
     page = html.unescape(staff.browser(staff.ben).get(f"/proposal?id={number}").text)
     assert f" and {all_commands()[name].button}</button>" in page
     review = staff.operator(staff.ben).review(number)
-    assert review.facts or review.records or name in SELF_EXPLANATORY, (
-        "see holdfast/office/staff/proposal_records.py"
-    )
+    assert review.facts or review.records or name in SELF_EXPLANATORY, "see accounting/actions/review.py"
 
 
 def assert_audited(staff, numbers, action):

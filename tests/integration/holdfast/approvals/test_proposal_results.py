@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from httpx import Response
 from sqlalchemy import text
 
-from holdfast.office.action_log import has_logged_action
+from holdfast.approvals.store import has_logged_action
 from tests.integration.holdfast.approvals.batches import WHY, freeze, withdrawals_in_review
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.console.office import download, text_of

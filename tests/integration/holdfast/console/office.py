@@ -16,13 +16,13 @@ import pytest
 from psycopg import sql
 
 from holdfast.approvals.worker import execute_all
+from holdfast.console import outcomes
 from holdfast.console.config import load_console_settings, read_exposure
 from holdfast.console.pages import actions
 from holdfast.console.server import serving
 from holdfast.console.sessions import Sessions
 from holdfast.console.web import Console
 from holdfast.office.overview import readings
-from holdfast.office.staff import proposal_pages as approvals_page
 from holdfast.sandbox.operators import register_operators
 from infra.keys.own import ensure_own_keys
 from infra.keys.vault import open_vault
@@ -168,7 +168,7 @@ def open_office(database_url, broker_url="amqp://unused@unused.invalid/") -> Ite
             patch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", str(DAY_SECONDS))
             settings = load_settings()
         # A slow machine must not turn an outcome into "still queued".
-        leaving.enter_context(pytest.MonkeyPatch.context()).setattr(approvals_page, "WAIT_SECONDS", 50.0)
+        leaving.enter_context(pytest.MonkeyPatch.context()).setattr(outcomes, "WAIT_SECONDS", 50.0)
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(actions, "CHECK_SECONDS", 50.0)
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(readings, "_LONG_WAIT_SECONDS", 50.0)
         office = Office(database_url, leaving)

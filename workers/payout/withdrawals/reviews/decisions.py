@@ -7,10 +7,11 @@ can choose which one is stored. The stored cause therefore adds a warning, and n
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final, NamedTuple, Self
 
+from accounting.actions.result import utc
 from workers.payout.withdrawals.decisions import Limits, Usage, find_exceeded
 
 # How long a reset, a request for one, or the revocation of a shop's key stays a warning.
@@ -203,8 +204,3 @@ def summarize(warnings: Sequence[ReviewWarning]) -> str:
         f"limit {warning.cause}" if warning.cause in STORED_LIMITS else warning.cause for warning in warnings
     )
     return ", ".join(causes).replace("_", " ")
-
-
-def utc(instant: datetime) -> str:
-    """Format a time to the second."""
-    return f"{instant.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"

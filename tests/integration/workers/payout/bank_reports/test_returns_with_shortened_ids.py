@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.office.staff.proposal_records import read_records
+from holdfast.approvals.records import read_records
 from tests.integration.command_support.command_runs import books_are_right
 from tests.integration.workers.payout.bank_reports.transfer_entries import BY_TWO, line
 from tests.workflow_support.banks import SETTLED, ScriptedBank
