@@ -1,14 +1,12 @@
-"""The registries of operator commands and of the actions that they record, by their stored names."""
+"""The registry of operator commands, keyed by the name that stored requests use."""
 
 from collections.abc import Mapping
 from functools import cache
-from importlib import import_module
 from pkgutil import resolve_name
 from typing import Final
 
 from accounting.actions.command import BaseCommand
 from accounting.actions.disclosure import Disclosure
-from accounting.actions.kinds import ActionKind, SubjectKind
 from accounting.actions.policy import Approval, Policy
 from holdfast.index import read_index
 
@@ -39,15 +37,3 @@ def all_policies() -> Mapping[str, Policy]:
     """Return the approval policy of every command that changes state, by the command's original name."""
     changing = (command.policy for command in all_commands().values() if not issubclass(command, Disclosure))
     return {policy.name: policy for policy in (*_OTHER_POLICIES, *changing)}
-
-
-@cache
-def all_actions() -> Mapping[str, ActionKind]:
-    """Return the kinds of action that each noun's `actions.py` declares."""
-    values = [value for module in read_index()["actions"] for value in vars(import_module(module)).values()]
-    return {value.name: value for value in values if isinstance(value, ActionKind)}
-
-
-def find_action_names(subject: SubjectKind) -> list[str]:
-    """Return the stored names of the actions on one kind of subject."""
-    return [name for name, kind in all_actions().items() if kind.subject is subject]

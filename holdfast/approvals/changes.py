@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from accounting.actions.context import Effect
-from holdfast.approvals.catalogue import all_actions
+from holdfast.approvals.action_kinds import all_actions
 from holdfast.approvals.describe import describe_effect, find_changed_settings, format_details
 
 

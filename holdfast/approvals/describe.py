@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from holdfast.approvals.catalogue import all_actions
+from holdfast.approvals.action_kinds import all_actions
 from holdfast.approvals.store import ShownProposal
 from holdfast.command_names import current_name
 

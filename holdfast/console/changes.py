@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from holdfast.approvals.catalogue import all_actions
+from holdfast.approvals.action_kinds import all_actions
 from holdfast.approvals.describe import format_details
 from holdfast.console.formats import action_label, capitalized, is_account_field, masked, words
 

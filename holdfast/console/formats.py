@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from markupsafe import Markup
 
 from accounting.amounts import check_currency, parse_amount
-from holdfast.approvals.catalogue import all_actions
+from holdfast.approvals.action_kinds import all_actions
 from holdfast.console.display import all_displays
 from holdfast.console.labels import LABELS, TONES
 from infra.crypto.destinations import mask_iban

@@ -21,7 +21,7 @@ from sqlalchemy import (
 )
 
 from accounting.actions.kinds import SubjectKind
-from holdfast.approvals.catalogue import all_actions, find_action_names
+from holdfast.approvals.action_kinds import all_actions, find_action_names
 from holdfast.approvals.store import CHECK
 from infra.postgres.states import ProposalState, RecordState
 from infra.postgres.tables import operator_actions, proposals, recorded_messages

@@ -14,7 +14,7 @@ from sqlalchemy import Connection, text
 
 from accounting.actions.kinds import SubjectKind
 from accounting.retention.horizon_store import Kind, find_archived_before
-from holdfast.approvals.catalogue import find_action_names
+from holdfast.approvals.action_kinds import find_action_names
 from holdfast.office.history.timeline import History, Row
 from holdfast.office.payouts.whereabouts import find_whereabouts
 from infra.postgres.arrays import uuid_array

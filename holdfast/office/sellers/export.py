@@ -9,7 +9,7 @@ from sqlalchemy import Connection, text
 
 from accounting.actions.kinds import SubjectKind
 from accounting.errors import CommandFailed, unknown
-from holdfast.approvals.catalogue import find_action_names
+from holdfast.approvals.action_kinds import find_action_names
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.postgres.tables import metadata

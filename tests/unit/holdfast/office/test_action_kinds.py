@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.approvals.catalogue import all_actions
+from holdfast.approvals.action_kinds import all_actions
 from holdfast.approvals.describe import describe_effect
 from tests.integration.changing.filed_reports import load
 
