@@ -9,14 +9,19 @@ command adds its own in its `Review`. They are read from the stored options, whi
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from sqlalchemy import Connection, Row, Table, select
+from sqlalchemy import Row, Table, select
 
-from accounting.actions.context import Effect
 from accounting.actions.result import utc
 from accounting.amounts import money
 from ledger.ids import ShopId
+
+if TYPE_CHECKING:
+    # A dataclass would load a lazy import for its annotation, and `--help` builds a `Review`.
+    from sqlalchemy import Connection
+
+    from accounting.actions.context import Effect
 
 # The most items of one list that are shown; the rest are counted.
 MOST_SHOWN: Final = 20
