@@ -29,6 +29,7 @@ from holdfast.office.payouts.list_pages import WITHDRAWAL_LIST
 from holdfast.office.refunds.list_pages import DISPUTE_LIST, REFUND_LIST
 from holdfast.office.sellers.list_pages import SELLER_LIST
 from holdfast.office.todo_list import Overdue, all_kinds, find_cases
+from holdfast.sellers.buyer_page.store import find_order_records
 from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import parse_settings
@@ -207,6 +208,10 @@ class Reads:
         for path, route in READS.items():
             if route.listing:
                 yield path, partial(_read_list, snapshots, route, shop)
+        yield (
+            "the buyer's page",
+            partial(_read, engine, find_order_records, *self._records["/order"].values()),
+        )
         with self._console() as client:
             for address in self._addresses(now.date() - timedelta(days=2)):
                 yield address, partial(_load, client, address)

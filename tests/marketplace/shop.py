@@ -101,6 +101,8 @@ class Shop(Subject):
             subjects = [party for party in (self.orders.get(order), self.sellers.get(seller)) if party]
             for subject in subjects or [self]:
                 subject.note(f"  -> {event}")
+            if order in self.orders:
+                self.world.buyer_pages.notice(self.orders[order], event)
 
     def seal(self, event_id, data, secrets):
         inside = json.dumps({"shop_id": self.id, "event_id": event_id, **data, **secrets})

@@ -49,6 +49,7 @@ def test_simulating_every_buyer_and_seller_behaviour_violates_no_product_guarant
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"
     assert find_returns(world) == REQUIRED_RETURNS
     assert find_notices(world) == REQUIRED_NOTICES
+    assert world.buyer_pages.stages >= {"held", "frozen", "released", "refunded"}
     assert any(midnight.recalls for midnight in world.nights.midnights)
 
 
@@ -87,7 +88,7 @@ def test_pages_and_reports_do_not_scale_with_finished_history(work):
         # The cut by the bank's day reads all transfers, and two entries of each day.
         and not name.startswith("/reports/month")
     }
-    assert {"/orders?", "/orders?state=refunding", "/withdrawals?"} <= same.keys()
+    assert {"/orders?", "/orders?state=refunding", "/withdrawals?", "the buyer's page"} <= same.keys()
     assert_grows_at_most(same, times=2, plus=500)
     assert_grows_at_most(work["pages"], times=12, plus=2_500)
 

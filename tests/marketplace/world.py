@@ -9,6 +9,7 @@ import httpx
 from tests.marketplace import alerts, closing
 from tests.marketplace.accountant import Accountant
 from tests.marketplace.bank import Bank
+from tests.marketplace.buyer_page import BuyerPages
 from tests.marketplace.clock import days, may_act
 from tests.marketplace.nights import Nights
 from tests.marketplace.operators import Operators
@@ -44,6 +45,7 @@ class World:
         self.operators = Operators(self)
         self.treasury = Treasury(self)
         self.accountant = Accountant(self)
+        self.buyer_pages = BuyerPages(self)
         self.nights = Nights(self)
         self.runbook = Runbook(self)
         self.quiet = QuietMoments(self, say)
