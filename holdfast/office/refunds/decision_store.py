@@ -5,6 +5,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
+from accounting.facts import left_of_hold_sql
 from infra.postgres.lookups import FENCE
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.escrow.disputes.operator_decisions import OrderRefunds, next_refund_id
@@ -75,8 +76,8 @@ def find_shop_disputes(
 def find_frozen(connection: Connection, dispute_key: UUID) -> dict[SellerId, int]:
     """Return what refunds have left of each disputed share, in minor units; a chargeback may be undone."""
     rows = connection.execute(
-        text("""
-            SELECT h.seller_id, h.amount_minor - h.refunded_minor + h.taken_back_minor AS left_minor
+        text(f"""
+            SELECT h.seller_id, {left_of_hold_sql("h")} + h.taken_back_minor AS left_minor
             FROM dispute_holds JOIN holds AS h USING (hold_id) WHERE dispute_key = :key
         """),
         {"key": dispute_key},
