@@ -5,10 +5,12 @@ The database's clock decides whether a key is valid. Keys are cached as briefly 
 request is refused only on keys that were read after it arrived.
 """
 
+import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Final
 
@@ -25,6 +27,9 @@ from infra.settings import Settings
 from schemas.reasons import QuarantineReason
 
 SIGNATURE_SECONDS: Final = 300
+# Deriving a key costs as much as signing with it. Keys are secrets, so they are reused only this long.
+_DERIVED_SECONDS: Final = 1.0
+_derive_key = lru_cache(maxsize=64)(parse_bearer_key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,16 +43,22 @@ class _Reading:
 
 def read_bearer_key(authorization: Sequence[str]) -> BearerKey:
     """
-    Parse a request's `Authorization` headers.
+    Parse a request's `Authorization` headers; call it in the event loop.
 
     Raises:
         Problem: there is not exactly one, with a well-formed key.
     """
     scheme, _, token = authorization[0].partition(" ") if len(authorization) == 1 else ("", "", "")
-    key = parse_bearer_key(token.strip()) if scheme.lower() == "bearer" else None
+    key = _parse(token.strip()) if scheme.lower() == "bearer" else None
     if key is None:
         raise unauthorized("send an API key in the header `Authorization: Bearer hf_<shop>_<seed>`")
     return key
+
+
+def _parse(token: str) -> BearerKey | None:
+    if not _derive_key.cache_info().currsize:
+        asyncio.get_running_loop().call_later(_DERIVED_SECONDS, _derive_key.cache_clear)
+    return _derive_key(token)
 
 
 class Access:
