@@ -9,6 +9,8 @@ of 10.00 and 20.00 get a debit each.
 """
 
 import hashlib
+from collections.abc import Callable
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,6 +34,9 @@ _HASH_DIGITS = 8
 # What the lines of an assignment take from its debit.
 _COPIED_COLUMNS = ("account", "booked_on", "currency", "servicer_reference", "file")
 _COPIED_FIELDS = ("currency", "booked_at", "account", "entry_reference", "value_date")
+
+# `describe_supplement`, for an account and a statement's id.
+_Describe = Callable[[str, str], dict[str, Any] | None]
 
 
 class Decision(msgspec.Struct, frozen=True):
@@ -81,8 +86,11 @@ class OperatorDecisions:
         for decision in outstanding:
             if has_read_all or decision.after_file is None or decision.after_file in read:
                 _apply(connection, decision)
+        # One approval can assign hundreds of a statement's debits. Each adds a statement to its day, with the
+        # same closing balance, so the day is read only once.
+        describe = cache(partial(describe_supplement, connection))
         for request in decision_store.take_new(connection):
-            self._record(connection, request)
+            self._record(connection, request, describe)
 
     def _follow_restore(self, connection: Connection) -> None:
         if (epoch := store.find_epoch(connection)) != self._epoch:
@@ -106,7 +114,7 @@ class OperatorDecisions:
                 continue
         return decisions
 
-    def _record(self, connection: Connection, request: store.Row) -> None:
+    def _record(self, connection: Connection, request: store.Row, describe: _Describe) -> None:
         decision = Decision(
             message_id=request["message_id"],
             end_to_end_ids=request["end_to_end_ids"],
@@ -121,7 +129,7 @@ class OperatorDecisions:
                 # A file that was read since the approval has paid a payment, or explained the debit.
                 log.error("debit_not_assigned", statement_line=decision.statement_line)
                 return
-            decision = msgspec.structs.replace(decision, supplement=_describe_supplement(connection, debit))
+            decision = msgspec.structs.replace(decision, supplement=_describe_supplement(describe, debit))
         append_durably(self._path, msgspec.json.encode(decision))
         self._outstanding.append(decision)
         failpoint("decisions: recorded")
@@ -152,8 +160,8 @@ def _lock_fitting_debit(connection: Connection, decision: Decision) -> store.Row
     return {**debit, "payments": amounts_minor}
 
 
-def _describe_supplement(connection: Connection, debit: store.Row) -> dict[str, Any] | None:
-    row = describe_supplement(connection, debit["account"], debit["statement_id"])
+def _describe_supplement(describe: _Describe, debit: store.Row) -> dict[str, Any] | None:
+    row = describe(debit["account"], debit["statement_id"])
     if row is None:
         return None
     # Not numbered like other supplements, whose ids would then depend on when operators decided.
@@ -170,7 +178,7 @@ def _assign(connection: Connection, decision: Decision, debit: store.Row) -> Non
     supplement = decision.supplement
     if supplement is not None and supplement["file"] != debit["file"]:
         # That file was lost, and the export that replaces it may have other days and balances.
-        supplement = _describe_supplement(connection, debit)
+        supplement = _describe_supplement(partial(describe_supplement, connection), debit)
     if supplement is not None:
         statement_id = supplement["statement_id"]
         store.insert_rows(connection, "statements", [supplement], returning="statement_id")

@@ -1,6 +1,7 @@
 """The signer leaves a payment out of a file, and the bank debits the others."""
 
 import pytest
+from sqlalchemy import Engine, event
 
 from holdfast.office.bank.todo import BANK_FILES
 from holdfast.office.books.todo import SHORTFALL
@@ -100,6 +101,24 @@ def test_left_out_payment_fails_and_the_others_settle(market, file, debited):
     assert market.available() == AVAILABLE
     assert market.reconciles(day)
     assert shown(market.connector, file)["state"] == "partly_paid"
+
+
+def test_debits_of_one_approval_read_their_days_statements_once(market, file):
+    day = market.end_day(debit(2_000), debit(4_000))
+    market.succeed(*leave_out_first(market, file))
+    statements = []
+
+    def note(_connection, _cursor, statement, *_):
+        statements.append(statement)
+
+    event.listen(Engine, "before_cursor_execute", note)
+    try:
+        market.run_connector()
+    finally:
+        event.remove(Engine, "before_cursor_execute", note)
+    assert sum("AS earliest_day" in statement for statement in statements) == 1
+    assert market.transfer_states(file) == STATES
+    assert market.reconciles(day)
 
 
 def test_money_returns_without_waiting_for_the_next_status_check(market, file):
