@@ -537,7 +537,8 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         **_RETURNED_AMOUNTS,
     },
     "bank": {"providers": ("payer_account",)},
-    "relay": {"proposals": ("proposal_id", "proposed_by")},
+    # A checkpoint lists the proposed refunds and corrections, which a restore could lose.
+    "relay": {"proposals": ("proposal_id", "proposed_by", "proposed_at", "command", "state", "effect")},
     "webhooks": {"holdfast_keys": ("kid", "not_after"), "signing_keys": ("kid", "encrypted_under")},
     "operator": {"webhook_secrets": ("shop_id", "secret_id", "encrypted_under", "not_after")},
     # What the to-do list and the backlogs read, for the exporter.

@@ -21,6 +21,8 @@ from infra.postgres.roles import GRANTS, NotTheOwner, RolesMissing, grant_roles,
 from infra.postgres.tables import metadata
 from infra.settings import read_schema
 from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.harness import database_engine
+from workers.recovery.high_water_store import find_identity, find_server, write_mark
 from workers.runtime.process import WrongDeployment, must_have_own_login
 
 PAGE = Path(__file__).parents[4] / "docs/reference/database-roles.md"
@@ -338,6 +340,13 @@ def test_role_may_run_the_statements_that_its_process_needs(
     as_role: Callable[[str, str], None], process: str, statement: str
 ) -> None:
     as_role(process, statement)
+
+
+def test_relay_may_write_a_checkpoint(granted_url):
+    with database_engine(granted_url) as engine, engine.connect() as connection:
+        connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('relay')}")
+        mark = write_mark(connection, find_server(connection), find_identity(connection))
+        assert mark.actions == ()
 
 
 @pytest.mark.parametrize("process", ["api", "sellers"])
