@@ -233,6 +233,9 @@ def test_amount_is_checked_against_the_present_balance(market, visit):
 def test_list_of_orders_is_refreshed(market, visit, path, title):
     phone = visit()
     phone.tab.clock.install()
+    # Otherwise the first screen's real timer would outlive that screen.
+    phone.tab.reload()
+    phone.sees("balance.available")
     phone.open(path, title)
     order = market.hold("ada", 10_00, "A-late", is_paid=False)
     market.harness.send_buyer_requests(dispute_opened(market.shop, order, dispute_id=fresh("d")))
