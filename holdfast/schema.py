@@ -11,10 +11,11 @@ from sqlalchemy import Connection
 from accounting.actions.policy import Resource
 from accounting.errors import BadUsage, CommandFailed
 from accounting.operators.store import count_operators, has_any_approval, record_set_up, register_this_login
+from holdfast.approvals.carry_over_store import carry_over_first_approvals
 from holdfast.environment import Environment
 from holdfast.failures import database_failures
 from holdfast.launcher.catalogue import PROCESSES
-from holdfast.office.staff.first_approvals_store import carry_over_first_approvals
+from holdfast.office.staff.first_approvals_store import DRAFTS_SQL
 from infra.keys.own import ensure_own_keys
 from infra.keys.reencryption import OWN_KEYS, reencrypt
 from infra.postgres.citus import citus_problem
@@ -140,7 +141,7 @@ def upgrade_database(
     else:
         _end_typed_names(environment, warn)
     with environment.changing() as connection:
-        carry_over_first_approvals(connection, seconds=settings.proposal_seconds)
+        carry_over_first_approvals(connection, DRAFTS_SQL, seconds=settings.proposal_seconds)
         record_set_up(connection)
     _move_own_keys(environment)
     if newer:

@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from sqlalchemy import Row, Table, select
+from sqlalchemy import Row, Table
 
 from accounting.actions.result import utc
+from accounting.actions.store import select_equal
 from accounting.amounts import money
 from ledger.ids import ShopId
 
@@ -71,7 +72,7 @@ class Proposed:
         return [value for value in (given if isinstance(given, list) else [given]) if isinstance(value, str)]
 
     def rows(self, table: Table, **equal: object) -> list[Row[Any]]:
-        return [*self.connection.execute(select(table).filter_by(**equal).order_by(*table.primary_key))]
+        return [*self.connection.execute(select_equal(table, equal))]
 
 
 OptionReader = Callable[[Proposed, str], Iterable[Record]]

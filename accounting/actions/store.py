@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from psycopg import Error as PostgresError
-from sqlalchemy import Connection, Executable, exists, func, select
+from sqlalchemy import Connection, Executable, Table, exists, func, select
 from sqlalchemy.exc import DBAPIError
 
 from accounting.errors import CommandFailed
@@ -111,6 +111,11 @@ def find_later_actions(
     log = operator_actions.c
     query = select(*_LOGGED).where(log.subject == subject, log.action.in_(actions), log.acted_at > since)
     return [LoggedAction(**row._asdict()) for row in connection.execute(query.order_by(log.action_id))]
+
+
+def select_equal(table: Table, values: Mapping[str, object]) -> Executable:
+    """Select the rows whose columns have these values, in the order of the primary key."""
+    return select(table).filter_by(**values).order_by(*table.primary_key)
 
 
 def is_registered(connection: Connection, kind: str, sender_id: str) -> bool:

@@ -10,7 +10,9 @@ from tests.workflow_support.sources import sources
 _UNTYPED_ROW = re.compile(r"\bRow\[[^]]*\b(Any|object)\b")
 # These handle the rows of their caller's own query.
 _GENERIC = {
+    "accounting/actions/review.py: rows",
     "accounting/journal/hold_shares.py: as_released_share",
+    "holdfast/office/shared_records.py: describe_instruction",
     "workers/query/listing/exports.py: read_batches",
     "workers/payout/transfers/instruction_store.py: from_row",
 }
