@@ -33,6 +33,8 @@ def execute(harness, command, *, operator="ada", approver="ben", prepares=False,
 
     A command with a second call opens or approves its proposal. Any other counts as approved.
     """
+    if command.policy.second_call is not None:
+        settings.setdefault("encryption_key", SecretStr(ENCRYPTION_KEY))
     session = CommandSession(
         engine=harness.engine,
         settings=Settings.model_construct(**settings),
@@ -58,7 +60,7 @@ def _execute_call(command, session, work):
 
     request = _insert_request(work.connection, command, session.operator)
     in_this_work = SimpleNamespace(policy=command.policy, encode=command.encode, run=run)
-    executor = Executor(session.engine, Settings.model_construct(encryption_key=SecretStr(ENCRYPTION_KEY)))
+    executor = Executor(session.engine, session.settings)
     executor._run_call(work.connection, request, in_this_work, command.policy.second_call, session, rule=None)
     return results[0]
 
