@@ -1,13 +1,13 @@
 """Every place and every stop has its words."""
 
-from holdfast.console.labels import LABELS
 from holdfast.office.history.places import PLACES, STOPS
+from holdfast.office.payouts.display import DISPLAY
 from holdfast.office.payouts.whereabouts import Place
 from workers.payout.gate.decisions import GateReason
 
 
 def test_every_place_has_a_badge_and_a_sentence():
-    assert LABELS["place"].keys() == set(Place)
+    assert DISPLAY.labels["place"].keys() == set(Place)
     assert PLACES.keys() == set(Place)
 
 
