@@ -38,7 +38,7 @@ def test_import_contract_exceptions_do_not_increase():
 
 def test_importers_of_the_connector_do_not_increase():
     [contract] = [contract for contract in LINTER["contracts"] if contract["type"] == "protected"]
-    assert len(contract["allowed_importers"]) == 23, "lower the number when an importer goes"
+    assert len(contract["allowed_importers"]) == 22, "lower the number when an importer goes"
 
 
 @pytest.mark.parametrize("pool", POOLS)
