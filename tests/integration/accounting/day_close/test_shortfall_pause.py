@@ -41,7 +41,7 @@ class Books:
         record_closed_days(self.harness)
 
     def run(self, *arguments):
-        ran = self.cli("payouts", *arguments, *WHY)
+        ran = self.cli.approved("payouts", *arguments, *WHY)
         assert ran.exit_code == 0, ran.err
         return ran.out
 

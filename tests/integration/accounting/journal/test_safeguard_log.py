@@ -7,7 +7,7 @@ from accounting.audit.run import run_audit
 from accounting.journal.chain import chain_records, chain_safeguards
 from infra.postgres.migrate import migrate
 from tests.integration.command_support.command_runs import a_public_key
-from tests.integration.command_support.proven import Team, approvals, runner
+from tests.integration.command_support.proven import ROLES, Team, approvals, runner
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, database_engine
 from tests.workflow_support.races import wait_for_autovacuum
 
@@ -103,11 +103,13 @@ def test_audit_reports_a_database_owners_change_until_two_operators_accept_it(da
     owner = team.owner()
     assert owner("migrate").exit_code == 0
     ada, ben, eve = map(team.login, ("ada", "ben", "eve"))
-    for person in (ada, ben, eve):
-        assert (
-            owner("operator", "add", person.name, "--login", person.login, "--role", "admin").exit_code == 0
-        )
     assert owner("operator", "remove", owner.login).exit_code == 0
+    for person in (ada, ben):
+        added = owner("operator", "add", person.name, "--login", person.login, *ROLES)
+        assert added.exit_code == 0
+    with approvals(database_url):
+        adding = ada("operator", "add", "eve", "--login", eve.login, "--role", "admin", "--json")
+        assert ben("proposal", "approve", str(adding.json["proposal"])).exit_code == 0
     assert owner("migrate", "--finalize").exit_code == 0
     # Neither is done by a login that is an operator's at the time of its action.
     assert eve("operator", "remove", "eve").exit_code == 0
@@ -131,10 +133,12 @@ def test_audit_reports_a_database_owners_change_until_two_operators_accept_it(da
         assert ben("proposal", "approve", str(proposal)).out == f"{row} is accepted as it is now\n"
         assert reported(engine) == []
 
+        limit = ("limit", "set", "clawbacks", "--amount", "1.00 EUR", "--per-day", "5.00 EUR", "--json")
+        assert ben("proposal", "approve", str(ada(*limit).json["proposal"])).exit_code == 0
         execute(engine, "DELETE FROM bounds WHERE kind = 'claims'")
         [found] = reported(engine)
-        assert found.startswith(f"bounds/claims/*: deleted by {owner.login} in change ")
-        accept = ("actions", "accept", "bounds/claims/*", "--why", "intended", "--json")
+        assert found.startswith(f"bounds/claims/EUR: deleted by {owner.login} in change ")
+        accept = ("actions", "accept", "bounds/claims/EUR", "--why", "intended", "--json")
         assert ben("proposal", "reject", str(ada(*accept).json["proposal"]), "--why", "no").exit_code == 0
         assert reported(engine) == [found]
         proposal = ada(*accept).json["proposal"]

@@ -61,7 +61,6 @@ _CIPHERTEXTS = {
     "payer": "SELECT encode(payer, 'hex') FROM connector.lines WHERE is_credit",
 }
 _RETAINED = ("MESSAGES", "PAYEES", "BANK_TEXTS", "ARCHIVES")
-_TWO = ("--operator", "ada", "--second-operator", "ben", "--why", "requested")
 
 
 @pytest.fixture(scope="module")
@@ -344,7 +343,7 @@ def test_the_recovery_report_lists_lost_erasures_until_they_are_repeated(
         return {erasure["seller"] for erasure in report["lost_erasures"]}
 
     assert lost() == {listed, marked}
-    installation.holdfast("seller", "erase", shop, listed, *_TWO)
+    execute(harness, EraseSeller(shop=shop, seller=listed, why="requested"))
     assert lost() == {marked}
     assert marked in installation.run(installation.url, "recover", "report").out
     (archive / ".erasures.json").write_text("{")

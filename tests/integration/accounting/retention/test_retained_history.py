@@ -11,9 +11,12 @@ from types import SimpleNamespace
 import pytest
 from sqlalchemy import text
 
+from accounting.actions.context import CommandSession
 from holdfast.office.cards.commands import AddProvider
 from holdfast.office.sellers.clawback_commands import AddClawback
+from holdfast.office.shops.event_commands import ReplayEvents
 from infra.postgres.roles import GRANTS
+from infra.settings import Settings
 from schemas.inbound import INBOUND
 from tests.integration.accounting.retention.retention_support import catch_up, failing, sign_chain
 from tests.integration.command_support.proven import runner
@@ -350,11 +353,14 @@ def test_trace_and_event_queries_report_where_archived_history_begins(old, holdf
     assert ("hold.released", old.orders.recent["order_id"]) in of_orders
 
 
-def test_runbook_command_finds_the_archived_events_that_a_replay_lacks(old, holdfast, monkeypatch):
-    monkeypatch.setenv("HOLDFAST_BROKER_URL", "amqp://unused.invalid")
-    check = ("events", "replay", "--shop", old.shop.id, "--dry-run", "--since")
-    assert "are archived" in holdfast(*check, "2020-01-01").err
-    assert holdfast(*check, str(datetime.now(UTC).date() - timedelta(days=28))).err == ""
+def test_runbook_command_finds_the_archived_events_that_a_replay_lacks(old, holdfast):
+    def warning_since(day):
+        check = ReplayEvents(shop=old.shop.id, dry_run=True, since=day)
+        session = CommandSession(old.harness.engine, Settings.model_construct(), check.policy, "", "ada")
+        return check.run(session).message
+
+    assert "are archived" in warning_since("2020-01-01")
+    assert warning_since(str(datetime.now(UTC).date() - timedelta(days=28))) == ""
     [command] = re.findall(r"zcat .*", (CHECKOUT / "docs/runbook.md").read_text())
     lines = subprocess.check_output(["sh", "-c", command.replace("acme", old.shop.id)]).splitlines()
     assert len(lines) == old.runs[1]["events"]["deleted"]
