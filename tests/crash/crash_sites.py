@@ -20,6 +20,8 @@ from infra.failpoints import CRASH_AT_VARIABLE, CRASH_EXIT_CODE
 from infra.keys.own import ensure_own_keys, find_own_public_keys
 from infra.keys.senders import add_sender_key
 from infra.postgres.deployment import ensure_day_length
+from infra.postgres.migrate import migrate
+from infra.postgres.roles import grant_roles
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.connection import BrokerConnection
 from infra.rabbitmq.messages import dead_letter_queue
@@ -395,6 +397,13 @@ def _channel(broker_url: str) -> Iterator[Any]:
         yield connection.channel()
     finally:
         connection.close()
+
+
+def prepare_database(url: str) -> None:
+    """Migrate a database on a test's own server, which lacks the roles of a site's operators."""
+    migrate(url)
+    with database_engine(url) as engine, engine.begin() as connection:
+        grant_roles(connection)
 
 
 @contextmanager

@@ -12,10 +12,9 @@ from typing import Any
 import psycopg
 import pytest
 
-from infra.postgres.migrate import migrate
 from tests.crash.bank_at_edge import ExternalBank
 from tests.crash.crash_places import FaultySite, assert_recovered, causes, diagnose, start_under_load
-from tests.crash.crash_sites import open_site
+from tests.crash.crash_sites import open_site, prepare_database
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.postgres_pair import Member
@@ -111,7 +110,7 @@ def test_no_order_is_lost_while_the_database_disk_is_full(
 ) -> None:
     name = fresh("holdfast").replace("-", "_")
     disk.create_database(name)
-    migrate(server.url(name))
+    prepare_database(server.url(name))
     # Nothing is paid out here, and the bank is unavailable.
     bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(

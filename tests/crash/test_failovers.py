@@ -13,11 +13,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.sandbox.ports import choose_ports
-from infra.postgres.migrate import migrate
 from infra.postgres.roles import grant_roles, role_name
 from tests.crash.bank_at_edge import ExternalBank
 from tests.crash.crash_places import ORDERS, FaultySite, assert_recovered, causes, diagnose, start_under_load
-from tests.crash.crash_sites import open_site
+from tests.crash.crash_sites import open_site, prepare_database
 from tests.workflow_support.child_processes import Child, wait_until
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.postgres_pair import PostgresPair
@@ -48,7 +47,7 @@ def pair(started_pair: PostgresPair) -> PostgresPair:
 def faulty_site(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> Iterator[FaultySite]:
     name = fresh("holdfast").replace("-", "_")
     pair.primary.create_database(name)
-    migrate(pair.primary.url(name))
+    prepare_database(pair.primary.url(name))
     # Nothing is paid out here, and the bank is unavailable.
     bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(

@@ -21,7 +21,12 @@ PRODUCTION_UNGUARDED: Final = ActionKind(
 APPROVAL_LIMIT_CHANGED: Final = ActionKind(
     "bound_changed", SubjectKind.INSTALLATION, "approval limit changed", describe=_describe_limit
 )
-SAFEGUARD_ACCEPTED: Final = ActionKind(ACCEPTED, SubjectKind.INSTALLATION, "safeguard accepted")
+SAFEGUARD_ACCEPTED: Final = ActionKind(
+    ACCEPTED,
+    SubjectKind.INSTALLATION,
+    "safeguard accepted",
+    rates={"fee_bps": "fee", "holdback_bps": "holdback_share"},
+)
 PROPOSED_ACCOUNT_VIEWED: Final = ActionKind(
     "proposed_account_viewed", SubjectKind.PROPOSAL, "proposed account viewed"
 )

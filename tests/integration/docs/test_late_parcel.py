@@ -18,11 +18,17 @@ ORDER = {"order_id": "o-1", "amount": 10_000}
 
 
 @pytest.fixture
-def shop(make_harness, clock):
+def new_shop(make_harness, clock):
     clock.set(ORDERED_AT)
     shop = Shop(make_harness(ScriptedBank(submit=[SETTLED])), "transfer", page=PAGE, protection_days=7)
-    change_terms(shop.harness, shop.id, period_starts="delivery", postpone_days=60)
+    change_terms(shop.harness, shop.id, postpone_days=60)
     return shop
+
+
+@pytest.fixture
+def shop(new_shop):
+    change_terms(new_shop.harness, new_shop.id, period_starts="delivery")
+    return new_shop
 
 
 def go_to(shop, clock, moment):
@@ -69,7 +75,8 @@ def test_delivery_can_be_postponed_to_30_may(shop):
 
 
 @pytest.mark.parametrize("row", table(UNTRACKED, PAGE), ids=lambda row: row[0])
-def test_untracked_parcel_is_released_after_its_deadline(shop, clock, holdfast, topology, row):
+def test_untracked_parcel_is_released_after_its_deadline(new_shop, clock, holdfast, topology, row):
+    shop = new_shop
     reported, released_on = row
     assert shop.run(holdfast, UNTRACKED).exit_code == 0
     shop.buy(ORDER)

@@ -18,6 +18,7 @@ from workers.recovery import restore_reconciliation
 WHY = ("--why", "ticket 1")
 # The action by which each command's effect is logged.
 EFFECT_ACTIONS = audit.ALWAYS | audit.IN_PRODUCTION | audit.CONDITIONAL | audit.DECISIONS
+EFFECT_ACTIONS |= audit.FORMERLY_IN_PRODUCTION
 EFFECT_ACTIONS |= {name: checker for name, (_, checker) in audit.TWO_CALLS.items()}
 # They name no existing record, so their dry run is all there is to check.
 SELF_EXPLANATORY = {"actions accept", "bound set", "keys rotate", "operator production", "provider add"}

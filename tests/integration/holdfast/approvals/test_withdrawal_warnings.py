@@ -15,7 +15,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     NEW_PASSWORD,
     set_limits,
 )
-from tests.workflow_support.events import PASSWORD
+from tests.workflow_support.events import PASSWORD, order_data, order_paid, refund_requested
 from workers.payout.withdrawals.reviews import decisions
 
 WHY = ("--why", "ticket 1")
@@ -325,11 +325,14 @@ def test_stolen_shop_key_runbook_prevents_the_thiefs_payout(shop, staff):
         shop.enrol(seller, account)
         shop.withdraw(seller)
     shop.send(shop.platform.removes_destination("fay", "d-1"))
+    order = order_data(splits={"bob": 5_000})
+    staff.harness.send_orders(order_paid(shop.shop, order))
+    staff.harness.receive_escrow_events(refund_requested(shop.shop, order, {"bob": 5_000}, refund_id="r-1"))
 
     runbook = (Path(__file__).parents[4] / "docs" / "runbook.md").read_text()
     section = runbook.partition("### A shop's key was stolen")[2].partition("\n### ")[0]
     steps = re.findall(r"\$ (holdfast .*)", section.replace("acme", shop.shop).replace("s-7", "eve"))
-    pause, revoke, listing, freeze, reject, remove, resume = steps
+    pause, revoke, listing, freeze, reject, remove, list_refunds, correct, resume = steps
     for step in (pause, revoke.replace("KEY_ID", shop.add_a_key())):
         assert staff.run_printed(staff.sam, step).exit_code == 0
     listed = staff.run_printed(staff.sam, listing.replace("2027-01-15", theft) + " --json").json
@@ -342,12 +345,14 @@ def test_stolen_shop_key_runbook_prevents_the_thiefs_payout(shop, staff):
     assert staff.run_printed(staff.sam, freeze).exit_code == 0
     assert shop.left_out(shop.propose_batch()) == {"eve": ["frozen"]}
     assert shop.cleared() == {"bob"}
-    for step in (reject.replace("w-1", "w-eve"), remove, resume):
+    assert "r-1" in staff.run_printed(staff.sam, list_refunds).out
+    for step in (reject.replace("w-1", "w-eve"), remove, correct, resume):
         ran = staff.run_printed(staff.ada, step)
         if approval := re.search(r"holdfast proposal approve \d+", ran.out):
             ran = staff.run_printed(staff.ben, approval[0])
         assert ran.exit_code == 0, (step, ran.err)
     assert shop.cleared() == {"bob"}
+    assert "cancelled" in staff.run_printed(staff.sam, list_refunds).out
     assert (
         shop.run("sam", "seller", "show", shop.shop, "eve", "--json").json["balances"]["CNY"]["available"]
         == 90_000
