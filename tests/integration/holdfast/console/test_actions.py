@@ -181,20 +181,21 @@ def test_credits_in_suspense_are_matched_and_returned(office, ada, ben):
     assert office.harness.execute("SELECT amount_minor FROM credit_returns") == [(7_700,)]
 
 
-def test_support_pauses_payouts_and_finance_resumes_them(ada, sam):
+def test_support_pauses_payouts_and_finance_resumes_them(office, ada, sam):
     assert "All shops sam incident" in text_of(sam.run("/actions/pause", why="incident"))
     assert "Resume paused payouts" in ada.read("/")
     assert "Payouts are paused" in ada.read("/seller?shop=lantern&id=s-1")
-    proposed(sam.run("/actions/resume", why="over"))
-    assert "Not paused" in text_of(ada.run("/actions/resume", why="over"))
+    ada.approve(proposed(sam.run("/actions/resume", why="over")), office.ada.password)
+    assert "Not paused" in ada.read("/bank")
 
 
-def test_release_pause_stays_on_the_to_do_list_until_resumed(ada, sam):
+def test_release_pause_stays_on_the_to_do_list_until_resumed(office, ada, sam):
     paused = sam.run("/actions/releases-pause", shop="lantern", why="its site is down")
     assert "lantern Paused by sam: its site is down" in text_of(paused)
     assert 'href="/actions/releases-resume?shop=lantern"' in paused.text
     assert "Resume paused releases" in ada.read("/")
-    ada.run("/actions/releases-resume?shop=lantern", shop="lantern", why="it is back")
+    resuming = sam.run("/actions/releases-resume?shop=lantern", shop="lantern", why="it is back")
+    ada.approve(proposed(resuming), office.ada.password)
     assert "Resume paused releases" not in ada.read("/")
 
 

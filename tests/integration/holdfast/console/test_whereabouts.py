@@ -39,6 +39,9 @@ class OfficeMarket(Market):
         with office.logged_in(office.ada) as ada, office.logged_in(office.ben) as ben:
             proposal = ada.run(f"/actions/{form}", office.ada.password, shop=self.shop, why="x", **values)
             assert "approved and executed" in ben.approve(proposal.url.params["id"], office.ben.password).text
+            # A login has few sessions, and a further one would end the module's.
+            for browser in (ada, ben):
+                browser.submit("/logout")
 
     def pay_shop(self):
         account = json.dumps({"type": "iban", "iban": iso.BUYERS, "holder_name": "The Shop"})

@@ -148,13 +148,13 @@ def test_read_only_database_is_reported(cli: Holdfast, database_url: str) -> Non
 
 @pytest.fixture
 def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
-    """Put a table's file on a full disk, so that the server can read it but not extend it."""
+    """Put the table that an operator's login writes on a full disk, where it can be read but not extended."""
     with psycopg.connect(database_url, autocommit=True) as connection:
         # Empty and new: no page of it is in the server's memory, which would be found beyond its end.
-        connection.execute("TRUNCATE operator_actions")
+        connection.execute("TRUNCATE proposals")
         connection.execute("CHECKPOINT")
         row = connection.execute(
-            "SELECT current_setting('data_directory') || '/' || pg_relation_filepath('operator_actions')"
+            "SELECT current_setting('data_directory') || '/' || pg_relation_filepath('proposals')"
         ).fetchone()
     assert row is not None
     file = Path(row[0])
