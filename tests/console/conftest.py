@@ -23,7 +23,8 @@ def page(system, tmp_path_factory):
         yield page
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def open_tab():
+    """A process can run only one Playwright at a time, and the next file may start its own."""
     with chromium() as open_tab:
         yield open_tab
