@@ -42,7 +42,8 @@ def holdfast(
 
     The broker starts only for a test that has the fixture `broker_url`, or for a command that uses it.
     """
-    has_broker = "broker_url" in request.fixturenames
+    # A broker that the developer has given is used at once, since the variable would be overwritten.
+    has_broker = "broker_url" in request.fixturenames or _BROKER in os.environ
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
     monkeypatch.setenv(_BROKER, request.getfixturevalue("broker_url") if has_broker else _NO_BROKER)
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
@@ -51,6 +52,8 @@ def holdfast(
 
     def run(*arguments: str, stdin: str = "") -> Ran:
         if os.environ.get(_BROKER) == _NO_BROKER and uses_broker(arguments):
+            # Otherwise the fixture takes the placeholder for a given broker.
+            monkeypatch.delenv(_BROKER)
             monkeypatch.setenv(_BROKER, request.getfixturevalue("broker_url"))
         monkeypatch.setattr("sys.stdin", StringIO(stdin))
         capsys.readouterr()

@@ -135,6 +135,8 @@ def test_reencrypt_moves_all_secrets_to_the_new_encryption_key(
     assert all(count >= 1 for count in first.json["moved"].values())
     again = cli("keys", "reencrypt", "--why", "left a backup in a taxi", "--json")
     assert set(again.json["moved"].values()) == {0}
+    # Only the owner may re-encrypt Holdfast's private keys.
+    assert cli("migrate").exit_code == 0
     # The old key is taken away: everything opens with the new one alone, and only with that.
     monkeypatch.delenv("HOLDFAST_OLD_ENCRYPTION_KEYS")
     harness.vault = Vault(new_key)
@@ -149,3 +151,4 @@ def test_reencrypt_moves_all_secrets_to_the_new_encryption_key(
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
     monkeypatch.setenv("HOLDFAST_OLD_ENCRYPTION_KEYS", new_key)
     assert cli("keys", "reencrypt", "--why", "the test is over").exit_code == 0
+    assert cli("migrate").exit_code == 0
