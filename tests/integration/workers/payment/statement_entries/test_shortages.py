@@ -73,6 +73,12 @@ class Shop(HandlerShop):
 
 
 @pytest.fixture
+def cli(unmigrated_cli: Holdfast) -> Holdfast:
+    """One test accepts shortages in two threads, and so without proposals."""
+    return unmigrated_cli
+
+
+@pytest.fixture
 def shop(cli: Holdfast, harness: Harness, topology: None) -> Iterator[Shop]:
     yield Shop(cli, harness)
     assert find_violations(harness.engine) == {}

@@ -1,6 +1,8 @@
 """Refunds that the bank rejected are retried or paid another way, once in total."""
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 from typing import Any
 from uuid import UUID
 
@@ -15,6 +17,7 @@ from tests.integration.command_support.command_runs import (
 )
 from tests.workflow_support.banks import NEVER_SEEN, NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
+from tests.workflow_support.child_processes import TIMEOUT_SECONDS
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
@@ -351,16 +354,27 @@ def test_late_bank_status_of_an_earlier_attempt_does_not_fail_the_retry(
     shop, refund, _ = _failed_refund(harness)
     question = CheckRefund(refund_keys=(_key(harness, refund),))
 
-    def fail_and_retry_elsewhere() -> None:
+    asked = Event()
+    retried = Event()
+
+    def answer_late() -> None:
+        asked.set()
+        assert retried.wait(TIMEOUT_SECONDS)
+
+    bank.meanwhile = answer_late
+    with ThreadPoolExecutor(1) as pool:
+        late_check = pool.submit(
+            refund_handlers.check_refunds, harness.transactions, [question], tools=harness.transfer_tools
+        )
+        assert asked.wait(TIMEOUT_SECONDS)
         refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
         assert _state(harness, refund) == "failed"
         mark = outbox_mark(harness)
         assert cli("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
         relay_since(harness, mark)
         assert _state(harness, refund) == "submitted"
-
-    bank.meanwhile = fail_and_retry_elsewhere
-    refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
+        retried.set()
+        late_check.result()
     assert _state(harness, refund) == "submitted"
     assert len(bank.submitted) == 2
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
