@@ -73,8 +73,8 @@ def earlier(request, harness, platform, seller, order):
 
 
 @pytest.fixture
-def review(cli, platform):
-    return lambda verdict, operator: cli(
+def review(unmigrated_cli, platform):
+    return lambda verdict, operator: unmigrated_cli(
         "withdrawal", verdict, platform.shop, "w", "--why", "checked", "--by", operator
     )
 
