@@ -34,6 +34,7 @@ RULES = (
     "ledger/**/*.py",
     "accounting/cards/orders.py",
     "accounting/safeguarding/decisions.py",
+    "holdfast/office/**/decisions.py",
     "workers/payout/withdrawals/terms.py",
     *(
         f"workers/{pool}/**/{name}"
@@ -60,7 +61,7 @@ EXTRA_TESTS = {
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
     "workers/escrow/notices/decisions.py": ["ledger/cards/test_unnamed_losses.py"],
     "holdfast/office/payouts/batches/decisions.py": [
-        "workers/payout/withdrawals/batches/test_reasons.py",
+        "holdfast/office/payouts/batches/test_reasons.py",
         "workers/payout/withdrawals/reviews/test_decisions.py",
     ],
     "workers/payout/withdrawals/reviews/decisions.py": ["workers/payout/withdrawals/reviews/test_wording.py"],
