@@ -111,7 +111,8 @@ def describe_instruction(row: Row[Any]) -> list[tuple[str, object]]:
         ("State", in_words(row.state)),
         ("Reason", in_words(row.reason)),
         ("End-to-end id", row.end_to_end_id),
-        ("Sent", row.sent_at),
+        # That may be days before any payment file leaves.
+        ("Given to the bank connector", row.sent_at),
         ("Bank refused it", row.refused_at),
         ("Bank contradicted itself", row.doubted_at),
         ("Bank's answer", row.bank_said),
