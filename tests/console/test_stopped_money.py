@@ -1,12 +1,17 @@
 """The screens of a pause, a refund's correction and a month, in Chromium and with accessibility checks."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.console.browser import inspect, log_in
-from tests.integration.holdfast.console.test_whereabouts import market
+from tests.integration.holdfast.console.office_market import open_market
 from tests.workflow_support.days import today
 
-__all__ = ["market"]
+
+@pytest.fixture
+def market(office, tmp_path):
+    with open_market(office, tmp_path) as market:
+        yield market
 
 
 def test_operator_pauses_payouts_and_corrects_a_refund(open_tab, office, market):
