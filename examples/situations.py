@@ -8,7 +8,9 @@ Run common shop scenarios in the sandbox and print the resulting events.
     holdfast shop create acme --period-starts funding --protection-days 3
     python examples/situations.py acme                # all of them, or name some: `acme paid refund`
 
-Nobody else may read the shop's queue meanwhile. What each event means is in docs/shops/test.md.
+Nobody else may read the shop's queue meanwhile. Each scenario has an order of 100.00, and its function below
+lists the events to expect, in any order. With a period from funding, a credit also causes `hold.scheduled`.
+docs/reference/events.md says what each event means.
 """
 # ruff: noqa: INP001 - a script on its own, no package
 

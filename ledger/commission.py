@@ -12,7 +12,12 @@ fee of 18.00:
     100.00 with 10.00           8.00, fee  8.00    8.00     8.00
 
 Only sums count, so the order of events cannot matter. No refund or chargeback raises the commission or what
-the seller keeps, and no reversal lowers either.
+the seller keeps, and no reversal lowers either. Earlier postings never change, so by rounding the order can
+still move a cent.
+
+Only a refund or a resolution names a fee; a card loss that the shop has not requested returns commission in
+proportion. A cancelled card refund takes its fee with it, in proportion if the provider has paid a part. A
+failed refund keeps its fee, since the buyer is still owed the money.
 """
 
 from msgspec import Struct, structs

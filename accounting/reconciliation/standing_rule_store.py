@@ -2,6 +2,20 @@
 SQL for shops' standing rules: which order a credit names, when an order is overdue, and what is returned.
 
 The overdue scan finds work with these conditions, and the handlers test them again under their locks.
+
+A rule, including the tolerance, acts only if it is clear which order the buyer meant to pay. Otherwise
+nothing is funded, returned or cancelled until operators decide:
+
+- The transfer quotes two orders. Treating 103.00 for orders of 61.00 and 42.00 as an overpayment of the first
+  would return the money for the second. A reference counts in any case and spacing, if the transfer came by
+  that order's deadline.
+- The amount is closer to another order of the buyer. 80.00 with the reference of an abandoned order of 50.00
+  waits if there is a new order of 80.00, even if that is then paid again or cancelled. 51.00 funds the old.
+- The amount is closer to several of the buyer's orders together: 124.00 or 125.00 with the reference of an
+  order of 100.00, beside one of 25.00.
+
+Only orders that arrived before the credit count. A credit with an order's exact reference and amount needs
+no rule, and funds it.
 """
 
 from typing import Final

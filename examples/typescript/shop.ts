@@ -1,6 +1,10 @@
 // A shop that goes from an order to its payout over HTTP and webhooks. Its types come from the served
 // OpenAPI document.
 //
+// It needs Node 26. With the shop `birch` of docs/shops/http.md, and its KEY:
+//
+//   export SHOP_API_KEY=$KEY WEBHOOK_PORT=8000 WEBHOOK_SECRET=whsec_$(openssl rand -base64 32)
+//   echo "$WEBHOOK_SECRET" | holdfast shop webhook set birch --url http://127.0.0.1:8000/ --secret-file -
 //   npm ci && npm run build && npm start
 //
 // TypeScript 7 compiles it. The generator needs the compiler API of TypeScript 6, so package.json has both.

@@ -148,6 +148,8 @@ def retry_seconds(failing_seconds: float, chance: float = 0.0) -> int:
     Return a retry's delay: a third of the time since the event first failed, from 5 seconds to a day.
 
     `chance`, from 0 to 1, adds up to a fifth, so that events that failed together are not retried together.
+    The first day has at most 34 scheduled attempts. Another event's success brings the retries of up to 5,000
+    events forward, at most five times for each, but does not end a pause that `Retry-After` asked for.
     """
     seconds = max(failing_seconds / 3, _MIN_RETRY_SECONDS)
     seconds = min(seconds, _MAX_RETRY_SECONDS)

@@ -1,4 +1,11 @@
-"""`python -m workers.webhooks.worker`: delivers shops' events to their HTTP endpoints."""
+"""
+`python -m workers.webhooks.worker`: delivers shops' events to their HTTP endpoints.
+
+Any number of copies can run. Undelivered events wait in the database, and those that the broker loses are
+queued again. Retention keeps events that are undelivered or may still be queued, so it waits while this
+process is stopped. Answers to queries expire after a week in the shop's queue, also if `shop webhook remove`
+has put them back there.
+"""
 
 import resource
 import sys

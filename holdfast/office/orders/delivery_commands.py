@@ -34,6 +34,11 @@ class RecordDeliveries(Command):
 
     A full protection period starts at the approval, and the shop gets hold.scheduled. The shop may be closed
     or suspended. A delivery cannot be undone. Shares that await no delivery are left alone.
+
+    One proposal takes up to 500 orders, and records nothing if one is unknown or has no share of --seller. A
+    disputed share stays frozen. If the shop reports the delivery later, the date stays. A hold from before
+    0.13 that was never postponed can only be released earlier. `holdfast trace` shows both operators and the
+    reason, and the audit accepts the action in place of the shop's event.
     """
 
     policy = Policy("order record-delivery", Approval.TWO, "deciding on behalf of a shop")

@@ -209,6 +209,10 @@ class ChangeSellerLimits(_ChangeLimits):
     The holdback cannot be withdrawn: it is the larger of a fixed amount and a share of recent releases. The
     default minimum, amount and share each apply until a seller has their own: 0 exempts the seller, and
     'none' returns to the default. --clear does not change them. Without options, shows everything.
+
+    Releases count after the fee, even if they repaid a debt or were clawed back. A new minimum or holdback
+    does not affect pending or accepted withdrawals. The holdback also applies to a closing shop, and to
+    operators' payouts for its sellers.
     """
 
     policy = Policy(

@@ -35,6 +35,9 @@ class AddClawback(Command):
 
     Whatever the seller's available balance does not cover becomes debt, which later sales pay off.
 
+    With --order, the order's clawbacks and chargebacks total at most the seller's share, net of refunds and
+    the fee. The clawback returns no commission, and undoing it does not divide the order's other debits anew.
+
     Repeating a clawback moves no money. It counts as a repeat if it has the same --id; without --id, the same
     order and seller; without either, the same arguments on the same UTC day.
     """

@@ -88,7 +88,11 @@ class SetWebhook(Command):
     Deliver a shop's events to an HTTP endpoint, instead of leaving them in its queue.
 
     A new endpoint gets a signing secret, which is printed once. An existing one keeps its secret and its
-    undelivered events. After a change of secret, both sign for 24 hours.
+    undelivered events. After a change of secret, both sign for 24 hours. A change takes effect within a
+    second.
+
+    Give --type and --facts-only again with each --url. Both drop answers, so neither suits a shop whose
+    outbox waits for them.
     """
 
     policy = Policy(

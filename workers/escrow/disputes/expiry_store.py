@@ -1,4 +1,11 @@
-"""SQL for `--unpaid-days`: the transfer orders that were not paid in time."""
+"""
+SQL for `--unpaid-days`: the transfer orders that were not paid in time.
+
+An order expires only when statements prove that no transfer came. For an order of 1 March with a deadline of
+15 March, the statement of 15 March that arrives on 16 March at 06:00 does. One that arrives on 15 March at
+noon does not, because the bank may book the transfer that afternoon. If the statement of 9 March is missing,
+the order stays open until it arrives.
+"""
 
 from collections.abc import Collection
 from datetime import datetime

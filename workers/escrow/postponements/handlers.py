@@ -1,4 +1,10 @@
-"""Book `order.postponed`, and keep a delivery behind the postponements that arrived before it."""
+"""
+Book `order.postponed`, and keep a delivery behind the postponements that arrived before it.
+
+Like a dispute, a postponement takes effect if it reached the broker in time, and a suspended shop may send
+it. If a restore may have lost a change of the shop's terms, `--postpone-days` does not limit a replayed one.
+So it can be accepted although it was first rejected, and the shop gets both answers.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
