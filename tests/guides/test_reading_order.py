@@ -21,11 +21,9 @@ from tests.workflow_support.system import CHECKOUT
 
 _BLOCK = re.compile(r"^```(console|python)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 _COMMAND = re.compile(r"^\$ (.*(?:\n {4}.*)*)", re.MULTILINE)
-# Not examples.md, whose program tests/workflow/test_http_examples.py builds and runs.
 _PATH = ("integrate", "refunds", "errors", "cards")
-_OTHER_PAGES = ("cancel-an-order", "connect-with-http", "onboarding", "test")
 # Each seller's held, available and paid-out money after the path's pages.
-_BALANCES = {"s-3": (0, 25_000, 0), "s-4": (0, 6_000, 0), "s-5": (0, 0, 0)}
+_BALANCES = {"s-3": (10_000, 25_000, 0), "s-4": (0, 6_000, 0), "s-5": (0, 0, 0)}
 
 
 def sections(page):
@@ -97,22 +95,33 @@ def read_guide(pages, port):
     return "".join(texts).replace("8000", str(port))
 
 
+def read_onboarding():
+    """Return the commands that register a production shop for AMQP."""
+    blocks = _BLOCK.finditer((CHECKOUT / "docs/operate/deploying.md").read_text())
+    [onboarding] = [block[0] for block in blocks if "shop create cedar" in block[0]]
+    return f"{onboarding}\n"
+
+
 @pytest.mark.timeout(600)
 def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monkeypatch):
-    (_, to_the_payout), (_, script), (_, by_card) = _BLOCK.findall(sections("README.md")["Try it"])
+    blocks = _BLOCK.findall(sections("README.md")["Try it"])
+    to_the_payout, scale, by_card = [block for language, block in blocks if language == "console"]
     up, *to_the_payout = _COMMAND.findall(to_the_payout)
     by_card = _COMMAND.findall(by_card)
     assert len(to_the_payout) == 3
     assert len(by_card) == 2
-    assert (CHECKOUT / "examples" / "first_payout.py").read_text().endswith(script)
+    [scale] = _COMMAND.findall(scale)
     quick_start = sections("docs/start/quick-start.md")
     port = choose_ports(tmp_path / "ports.json", ["webhooks"])["webhooks"]
     first_page, switch_to_https = read_guide(_PATH[:1], port).split("\n## 5. ")
+    switch_to_https, testing = switch_to_https.split("\n## 6. ")
+    over_http = sections("docs/shops/http.md")["Send requests"]
     next_pages = read_guide(_PATH[1:], port)
     inspection = quick_start.pop("Inspect the result")
     assert _COMMAND.findall("".join(quick_start.values())) == [up, *to_the_payout]
-    situations = re.findall(r"\n\| `(\w+)` \|", sections("docs/shops/test.md")["Test situations"])
-    assert situations
+    script = (CHECKOUT / "examples/situations.py").read_text()
+    situations = re.findall(r"\ndef (\w+)\(sandbox: Sandbox\)", script)
+    assert len(situations) == 11
 
     for name in [name for name in os.environ if name.startswith("HOLDFAST_")]:
         monkeypatch.delenv(name)
@@ -130,13 +139,15 @@ def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monke
         installation.up()
         *_, events = map(reader.type, to_the_payout)
         assert events.split()[-1] == "payout.settled"
+        name, counts = scale.removesuffix(" make up").split("=", 1)
+        Installation(tmp_path / ".local", caller=caller | {name: counts}).up()
         held, paid = map(reader.type, by_card)
         assert json.loads(held)["type"] == "order.held"
         assert "by card" in paid
         reader.follow(inspection)
-        printed = reader.follow(first_page + next_pages + read_guide(_OTHER_PAGES, port))
+        printed = reader.follow(first_page + next_pages + over_http + read_onboarding() + testing)
         assert [name for name in situations if f"\n{name}: " not in printed] == []
-        others = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0), "s-3": (10_000, 25_000, 0)}
+        others = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0)}
         reader.wait_for_balances(_BALANCES | others)
         wait_for_shipments("acme", {"o-3", "o-4", "o-6", "o-8"})
 

@@ -1,16 +1,16 @@
-"""The recipes of docs/shops/late-parcel.md, on a clock that the test steps."""
+"""The recipes of docs/shops/deliveries.md, on a clock that the test steps."""
 
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.integration.docs.recipe_support import Shop, table
+from tests.integration.docs.recipe_support import Shop
 from tests.integration.workers.escrow.lifecycle_support import change_terms, clock, engine
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 
 __all__ = ["clock", "engine"]
 
-PAGE = "shops/late-parcel.md"
+PAGE = "shops/deliveries.md"
 UNTRACKED = "Parcels without tracking"
 ORDERED_AT = datetime(2027, 3, 1, tzinfo=UTC)
 DELIVERED_AT = datetime(2027, 4, 5, tzinfo=UTC)
@@ -74,10 +74,18 @@ def test_delivery_can_be_postponed_to_30_may(shop):
     assert postpone(shop, deliver_by="2027-05-30T00:00:00Z") == "postponement.accepted"
 
 
-@pytest.mark.parametrize("row", table(UNTRACKED, PAGE), ids=lambda row: row[0])
-def test_untracked_parcel_is_released_after_its_deadline(new_shop, clock, holdfast, topology, row):
+@pytest.mark.parametrize(
+    ("reported", "released_on"),
+    [
+        ("nothing", "7 April"),
+        ("a delivery on 5 April", "12 April"),
+        ("a postponement to 15 April", "22 April"),
+    ],
+)
+def test_untracked_parcel_is_released_after_its_deadline(
+    new_shop, clock, holdfast, topology, *, reported, released_on
+):
     shop = new_shop
-    reported, released_on = row
     assert shop.run(holdfast, UNTRACKED).exit_code == 0
     shop.buy(ORDER)
     go_to(shop, clock, DELIVERED_AT)

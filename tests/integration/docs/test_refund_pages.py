@@ -1,19 +1,14 @@
-"""The amounts of the pages about refunds: a refund's `fee`, a seller's charge, and a card return."""
-
-import json
-import re
+"""The amounts of the pages about refunds: a refund's `fee`, and a card return."""
 
 import pytest
 
 from holdfast_client import stripe_notice
-from tests.integration.docs.recipe_support import Shop, minor, table
+from tests.integration.docs.recipe_support import Shop
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.cards import line
-from tests.workflow_support.system import CHECKOUT
 
 pytestmark = pytest.mark.usefixtures("audit_at_the_end")
 
-CHARGE = "shops/charge-a-seller.md"
 TWO_RATES = {
     "order_id": "o-7",
     "amount": 10_000,
@@ -39,43 +34,29 @@ def test_refunds_explicit_fee_overrides_the_orders_average_commission_rate(new_s
     assert shop.outcome("s-3") == (5_000, seller_keeps, 5_000 - seller_keeps)
 
 
-@pytest.mark.parametrize("row", table("A refund's fee", "reference/refunds.md"), ids=lambda row: row[0])
-def test_refund_fee_and_chargeback_return_commission_as_the_table_states(new_shop, row):
+@pytest.mark.parametrize(
+    "commission_returned",
+    [{"refund": 1_000, "chargeback": 100}, {"chargeback": 250, "refund": 850}],
+    ids=["refund first", "chargeback first"],
+)
+def test_seller_keeps_the_same_whether_a_refund_with_a_fee_or_a_chargeback_comes_first(
+    new_shop, commission_returned
+):
     shop = new_shop()
     [refund] = shop.blocks("Name the commission", "json")
     order = shop.buy(TWO_RATES)
     shop.release(order)
-    for step, returned in (row[:2], row[2:4]):
+    for step, returned_minor in commission_returned.items():
         fees = shop.balances()["fees"]
-        if step == "the refund":
+        if step == "refund":
             shop.give_back(order, "refund.requested", refund)
         else:
             shop.settle(line("chargeback", order, -2_000))
-        assert fees - shop.balances()["fees"] == minor(returned)
-    assert shop.has("s-3") == minor(row[4])
+        assert fees - shop.balances()["fees"] == returned_minor
+    assert shop.has("s-3") == 2_850
     fees = shop.balances()["fees"]
     shop.settle(line("chargeback_reversal", order, 2_000))
     assert shop.balances()["fees"] - fees == 100
-
-
-@pytest.mark.matrix(keep=3)
-@pytest.mark.parametrize("is_released", [False, True])
-@pytest.mark.parametrize("row", table("What a refund does", CHARGE), ids=lambda row: "-".join(row[:2]))
-def test_refund_of_a_sale_with_a_seller_charge_matches_the_table(new_shop, row, is_released):
-    amount, fee, seller_keeps, shop_keeps, label, uncollected = map(minor, row)
-    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs" / CHARGE).read_text())
-    shop = new_shop()
-    order = shop.buy({"amount": 10_000, "splits": [json.loads(split)]})
-    if is_released:
-        shop.release(order)
-    if amount:
-        part = {"seller_id": "s-1", "amount": amount} | ({"fee": fee} if fee else {})
-        refund = {"refund_id": "r-1", "order_id": order["order_id"], "refunds": [part]}
-        shop.give_back(order, "refund.requested", refund)
-    shop.release(order)
-    assert shop.outcome() == (10_000 - amount, seller_keeps, shop_keeps)
-    commission = (10_000 - amount) // 10
-    assert (label, uncollected) == (shop_keeps - commission, 400 - label)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """The facts that shop developers copy from the manual match the code."""
 
 import base64
+import json
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -17,8 +18,9 @@ CHECKOUT = Path(__file__).parents[3]
 
 
 def test_hold_wait_reasons_are_documented_in_order_of_precedence() -> None:
-    page = (CHECKOUT / "docs/start/states.md").read_text().split("## Why money waits")[1]
-    listed = re.findall(r"^\| `(\w+)` \|", page, flags=re.MULTILINE)[1:]
+    page = (CHECKOUT / "docs/start/concepts.md").read_text()
+    section = page.split("## Why money waits")[1].split("\n## ")[0]
+    listed = re.findall(r"^\| `(\w+)` \|", section, flags=re.MULTILINE)[1:]
     assert sorted(listed) == sorted(Why)
     for number, first in enumerate(listed):
         causes = listed[number:]
@@ -69,6 +71,19 @@ def test_withdrawal_reasons_are_documented_in_order_of_precedence() -> None:
                 now=now,
             )
         assert decision.reason == first
+
+
+def test_example_withdrawal_in_the_amqp_guide_has_the_fields_of_the_sample_and_seals_a_copy() -> None:
+    page = (CHECKOUT / "docs/shops/amqp.md").read_text()
+    event, plaintext = map(json.loads, re.findall(r"(?s)```json\n(.*?)```", page))
+    sample = json.loads(
+        json.loads((CHECKOUT / "docs/examples/withdrawal.requested.json").read_text())["body"]
+    )
+    assert event.keys() == sample.keys() - {"datacontenttype"}
+    assert event["data"].keys() == sample["data"].keys()
+    del event["data"]["sealed"]
+    secrets = {"shop_id": "acme", "event_id": event["id"], "password": "correct horse"}
+    assert plaintext == event["data"] | secrets
 
 
 def test_example_signature_in_the_amqp_guide_is_correct() -> None:

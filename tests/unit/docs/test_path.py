@@ -32,6 +32,18 @@ def test_reading_path_runs_from_the_readme_to_closing_a_month():
     assert PAGES[-1] == DOCS / "finance/close-a-month.md"
 
 
+def test_bank_is_connected_before_going_live():
+    """The going-live page asks for the bank's profile."""
+    assert PAGES.index(DOCS / "operate/banks.md") < PAGES.index(DOCS / "operate/one-machine.md")
+
+
+def test_readmes_python_blocks_are_excerpts_of_the_script_that_it_runs():
+    script = [line.strip() for line in (CHECKOUT / "examples/first_payout.py").read_text().splitlines()]
+    excerpts = "".join(re.findall(r"(?s)```python\n(.*?)```", PAGES[0].read_text())).splitlines()
+    assert excerpts
+    assert [line for line in excerpts if line not in script] == []
+
+
 def test_going_live_page_creates_a_shop_with_webhooks_for_all_events():
     command = find_command("shop create")
     for option in ("--api-url", "--page-url", "--webhook-url", f"--fee-bps {FEE_BPS}"):

@@ -15,7 +15,7 @@ _GUIDES = CHECKOUT / "docs/shops"
 def test_example_test_in_the_guide_passes_on_the_sample_events(tmp_path, monkeypatch):
     (tmp_path / "samples").symlink_to(CHECKOUT / "docs/examples")
     monkeypatch.chdir(tmp_path)
-    [block] = python_blocks(_GUIDES / "test.md")
+    block = python_blocks(_GUIDES / "integrate.md")[-1]
     names = {}
     exec(block, names)  # noqa: S102
     names["test_a_repeated_release_counts_once"]()
@@ -26,8 +26,8 @@ def test_snippets_pass_mypy(tmp_path):
     first = _GUIDES / "integrate.md"
     readme = CHECKOUT / "clients/python/README.md"
     # A page continues the program of the guide's first page, unless it is listed here.
-    continues = {"integrate": [], "test": [], "scheduled-payouts": [readme]}
-    for page in filter(python_blocks, [*_GUIDES.glob("*.md"), CHECKOUT / "docs/reference/card-webhooks.md"]):
+    continues = {"integrate": [], "sellers": [readme]}
+    for page in filter(python_blocks, _GUIDES.glob("*.md")):
         blocks = [
             block
             for source_page in (*continues.get(page.stem, [first]), page)
