@@ -366,6 +366,7 @@ declare_loss() {
     pause releases
     as_owner recover declare --since "$restored_to" --why "$loss_reason"
     pause payouts
+    # As `recover republish-statements`, which the backup's release lacks up to 0.13.
     sql holdfast --single-transaction \
         -c "UPDATE connector.lines SET told_at = NULL WHERE told_at > '$since'" \
         -c "UPDATE connector.statements SET told_at = NULL WHERE told_at > '$since'" \

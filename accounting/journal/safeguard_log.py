@@ -159,6 +159,7 @@ UNAUTHENTICATED_ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "replay_asked_for": (),
     "replay_given_up": (),
     "retention_applied": (),
+    "statements_republished": (),
 }
 
 

@@ -116,39 +116,76 @@ _CONSISTENT_STATUSES: Mapping[str, frozenset[BankStatus]] = {
 _MAY_BE_OLD = frozenset({DiscrepancyKind.OTHER_END, DiscrepancyKind.UNKNOWN_TO_BANK})
 _REPUBLISH = (
     "have the shop publish the withdrawal or refund again, once its money is there; it will not be paid"
-    " twice. If no shop does, run `holdfast recover import`. If operators made it, repeat their refund,"
-    " resolution, return, retry or approval, or their shop payout with the same reference; a newly proposed"
-    " seller payout would be paid twice. If nobody knows a payout's withdrawal id, import it with this id as"
-    " --transfer"
+    " twice. If no shop does, run `holdfast recover import payout` or `holdfast recover import refund`. If a"
+    " newer dispute or postponement holds a payout's money, end that and wait for the release first; a newer"
+    " refund leaves the seller a debt. If operators made the transfer, repeat their refund, resolution,"
+    " return, retry or approval, or their shop payout with the same reference; a newly proposed seller payout"
+    " would be paid twice. If nobody knows a payout's withdrawal id, search the files in `kept` for this id,"
+    " ask the shop whose account it paid, and import it with this id as --transfer"
 )
 _BOOK_REJECTED = (
-    "it was republished too early or too late, and its rejection is final. For a payout, run"
-    " `holdfast recover import payout`. For a refund, move the sellers' shares to the shop with"
-    " `holdfast clawback add`, book the bank's debit with `holdfast book write-off`, and have the shop"
-    " repay you"
+    "it was republished too early or too late, and its rejection is final. For a payout, first end any newer"
+    " dispute or postponement that holds its money, and wait for the release. Then run `holdfast recover"
+    " import payout`. For a refund, move the sellers' shares to the shop with `holdfast clawback add`, book"
+    " the bank's debit with `holdfast book write-off`, and have the shop repay you"
 )
 _FIND_OWNER = (
     "have shops republish lost orders, and repeat any lost action that booked it, such as a carry-over,"
-    " deposit or assignment: its money may already be paid out. Return it only once you have ruled out both"
+    " deposit or assignment: its money may already be paid out. Return it only once you have ruled out both."
+    " If it was still in suspense when the database failed, leave it: `holdfast recover resume` accepts it"
 )
 _ASK_FOR_LIST = (
     "do not write it off: it may be a payment that `kept` lacks, and that Holdfast would send again. Ask the"
-    " bank for the file that had it, and add that file's payments with `holdfast bank files confirm`."
-    " Then assign the debit to its file with `holdfast suspense match-file`. If the bank confirms that it is"
-    " no payment of Holdfast's, override this finding"
+    " bank for the file that had it, and add that file's payments with `holdfast bank files confirm`. Then"
+    " assign the debit to its file with `holdfast suspense match-file`, so that its payments settle. Ask the"
+    " bank to recall any payment that it has received twice. If the bank confirms that it is no payment of"
+    " Holdfast's, override this finding: booking the debit does not end it"
 )
 _REPEAT = (
-    "run that command, and have it approved. It keeps its id, so the buyer is not paid twice, and the order's"
-    " money stays held until then. If it is refused, treat it as `decision_overtaken`"
+    "run that command, and have it approved; if its proposal is open again, approve that instead. It keeps"
+    " its id, so the buyer is not paid twice. Until then the order's money stays held, and the shop cannot"
+    " resolve that dispute. A corrected refund waits only until a day after `holdfast recover resume`. If the"
+    " command is refused, treat it as `decision_overtaken`"
 )
 _CORRECT_BY_HAND = (
-    "it cannot be repeated. For a transfer order, take what each seller has got too much with `holdfast"
-    " clawback add`. If the bank has paid the refund, book its debit with `holdfast book write-off` and"
-    " --no-payout, and have the shop repay you; otherwise the shop pays the buyer. For a card order, the"
-    " provider's report deducts the refund: name its sellers with `holdfast loss assign`, and freeze them"
-    " until then. Then override this finding"
+    "it cannot be repeated. For a transfer order, take what each seller has got too much, less any commission"
+    " on it, with `holdfast clawback add`, naming the order. If the bank has paid the refund, book its debit"
+    " with `holdfast book write-off` and --no-payout, and have the shop repay you; otherwise the shop pays"
+    " the buyer. For a card order, the provider's report deducts the refund: name its sellers with `holdfast"
+    " loss assign`, and stop their payouts with `holdfast seller freeze` until that report is booked. Then"
+    " override this finding"
 )
-_AWAIT_RELEASES = "its withdrawal waits for the seller's releases: keep all workers running, and look again"
+_AWAIT_RELEASES = (
+    "its withdrawal waits for the seller's releases: keep all workers running, end any pause of releases once"
+    " shops have resent their events, and run `holdfast recover report` again"
+)
+_ASK_FOR_AMOUNT = (
+    "keep payouts stopped, and ask the bank what it has paid. If the shop has refunded another amount under"
+    " the id of a lost resolution, have it settle the difference with the buyer. If the payee is a seller,"
+    " stop their payouts with `holdfast seller freeze` until the difference is settled. Only then override"
+    " this finding"
+)
+_ASK_FOR_OUTCOME = (
+    "keep payouts stopped, and ask the bank whether it has paid. If its status is wrong, have the bank"
+    " correct it. If the books are wrong, the payee is paid twice or never: tell the shop, and stop a"
+    " seller's payouts with `holdfast seller freeze` until that is settled. Only then override this finding"
+)
+_CHECK_BANK = (
+    "check that HOLDFAST_BANK_URL names this installation's bank, and that the connector has its own folder"
+    " `kept`. Then run `holdfast recover report` again. If the transfer is still missing, keep payouts"
+    " stopped, and ask the bank whether it has paid"
+)
+CHARGE_LOST_PAYMENT = (
+    "If the bank has rejected the lost payment, only fail the newer transfer. Otherwise: (a) pay that amount"
+    " of your company's funds into the client account, and book it with `holdfast book funding`, or the daily"
+    " check finds it missing; (b) charge the lost payment to its seller with `holdfast clawback add`, and"
+    " tell the shop and your accountant that this clawback is a payout; (c) fail the newer transfer with"
+    " `holdfast withdrawal resolve` and --not-paid, after which its seller withdraws under a new id; (d) once"
+    " a statement has the debit, book it with `holdfast book write-off`; (e) pay the clawback to the shop"
+    " with `holdfast shop payout propose`, and have it repay you; (f) run `holdfast payouts resume`. If the"
+    " newer request was rejected, skip (c), and add --no-payout in (d). Refunds, returns and shops' payouts"
+    " have their own `resolve`; pay a failed refund with `holdfast refund retry`"
+)
 
 
 def compare_transfers(
@@ -193,7 +230,7 @@ def compare_transfers(
                 transfer.end_to_end_id,
                 f"{money(recorded.amount_minor, recorded.currency)} here,"
                 f" {money(transfer.amount_minor, transfer.currency)} at the bank",
-                "ask the bank; keep payouts paused",
+                _ASK_FOR_AMOUNT,
             )
         elif (
             recorded.state in _CONSISTENT_STATUSES
@@ -203,7 +240,7 @@ def compare_transfers(
                 DiscrepancyKind.OTHER_END,
                 transfer.end_to_end_id,
                 f"{recorded.state} here, {transfer.status} at the bank",
-                "ask the bank; keep payouts paused",
+                _ASK_FOR_OUTCOME,
             )
     yield from _find_unknown_to_bank(known, listed)
 
@@ -218,7 +255,7 @@ def _find_unknown_to_bank(
                 DiscrepancyKind.UNKNOWN_TO_BANK,
                 transfer.end_to_end_id,
                 f"{money(transfer.amount_minor, transfer.currency)}, {transfer.state} here",
-                "ask the bank: either it has lost the transfer, or Holdfast is connected to a different bank",
+                _CHECK_BANK,
             )
 
 
@@ -285,24 +322,35 @@ def payments_in_doubt(period: str, *, is_listed: bool) -> Decision:
         " future-dated and held ones. A statement is not enough. Enter their number and their total in the"
         " console, or with `holdfast bank files confirm`"
     )
-    wait = "the connector has not stored the bank's list yet: keep it running, and look again"
+    wait = (
+        "the connector has not stored the bank's list yet: keep it running, and run `holdfast recover report`"
+        " again"
+    )
     detail = f"the bank may have payment files that left {period}"
     return Decision(DiscrepancyKind.IN_DOUBT, "kept", detail, wait if is_listed else ask)
 
 
 def unverified_payee(end_to_end_id: str, amount: str, file: str, *, differs: bool) -> Decision:
-    """Return the decision for an open transfer that has the id of a recalled payment."""
+    """
+    Return the decision for an open transfer that has the id of a recalled payment.
+
+    This also works after a loss that was not detected. Only the amount is compared if retention has erased
+    the payee, or for a refund whose credit is in no statement that the connector still has. A withdrawal that
+    is cooling off or in review is compared only once it is accepted.
+    """
     if not differs:
-        remedy = "its account is compared within seconds: keep the payout worker running, and look again"
+        remedy = (
+            "its account is compared within seconds: keep the payout worker running, and run `holdfast"
+            " recover report` again"
+        )
         return Decision(DiscrepancyKind.NOT_COMPARED, end_to_end_id, f"{amount} in file {file}", remedy)
     return Decision(
         DiscrepancyKind.OTHER_ACCOUNT,
         end_to_end_id,
         f"{amount} in file {file} went to another account",
         "a newer request has taken the id of a lost one. Find the paid account in that file in `kept`, and"
-        " charge the lost payment to its seller with `holdfast clawback add`. Then fail the newer transfer"
-        " with `resolve --not-paid`, book the bank's debit with `holdfast book write-off`, and have the shop"
-        " repay you. If the same person was paid after all, use only `resolve --paid`",
+        " ask the shop whose it is. If the same person was paid after all, use only `resolve --paid`."
+        f" {CHARGE_LOST_PAYMENT}",
     )
 
 

@@ -5,6 +5,11 @@ A restore loses the dispute of an order of 100.00, and the broker is empty. Rele
 have the money before the shop resends that dispute. So every unreleased hold waits for `releases resume`,
 even one that the lost database had released. `recover resume` does not end the pause: it comes later, because
 lost withdrawals need those releases first.
+
+An operator's pause is weaker. A hold that the lost database had released is released again despite it,
+because its seller may have been paid. A lost pause counts as an interruption that has just ended. After a
+lost resumption, only the releases that were already made are repeated. Both are known from the broker's
+checkpoints, which cover about twenty minutes; after an older resumption, all those holds wait.
 """
 
 from typing import Final

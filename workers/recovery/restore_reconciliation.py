@@ -122,7 +122,8 @@ def require_no_doubt(connection: Connection, problem: str) -> None:
     """Raise `CommandFailed` while the connector may not know every payment that the bank has."""
     if find_unproven_losses(connection):
         raise CommandFailed(
-            f"{problem}: payments are in doubt after a data loss; see `holdfast recover report`"
+            f"{problem}: payments are in doubt after a data loss; confirm the bank's list of payment files"
+            " first, as `holdfast recover report` explains"
         )
 
 

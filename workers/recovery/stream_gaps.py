@@ -5,6 +5,10 @@ After a restart of all its nodes, RabbitMQ confirms messages before its streams 
 whether a broker has restarted, but a restart ends every connection. So each period in which no relay was
 connected counts as a gap. It matters until every inbound queue is processed past it: from then on the
 database has its events, and no replay needs them.
+
+RabbitMQ 3.10 does that for about two seconds. With two relays, restarting one causes no gap. Gaps are
+reported only for a detected loss, and one that begins after the last checkpoint is noticed only by a relay
+that keeps running through the failover.
 """
 
 from collections.abc import Iterable

@@ -427,7 +427,7 @@ def adopt_payout(work: UnitOfWork, lost: LostPayout) -> ImportedPayout:
     if known is not None and (known.state != WithdrawalState.REJECTED or known.reserved_at is not None):
         raise CannotImport(
             f"withdrawal {lost.withdrawal_id} already exists and is {known.state}: the workers will process"
-            " it"
+            " it. If it is `checking`, it waits for its money: try again in two minutes"
         )
     withdrawal = store.Withdrawal(**asdict(lost))
     store.write_imported(work.connection, withdrawal, was_rejected=known is not None, now=work.now)
@@ -467,7 +467,8 @@ def _lock_known(work: UnitOfWork, lost: LostPayout) -> store.StoredWithdrawal | 
         raise CannotImport(
             f"withdrawal {known.withdrawal_id} already exists with different details:"
             f" {money(known.amount_minor, known.currency)} of seller {known.seller_id} of shop"
-            f" {known.shop_id} to {known.destination_id}"
+            f" {known.shop_id} to {known.destination_id}. Check the options; if a newer request has taken"
+            " that id, see `holdfast recover report`"
         )
     return known
 

@@ -114,14 +114,15 @@ def adopt_refund(work: UnitOfWork, lost: LostRefund) -> bool:
     if sum(lost.parts.values()) != lost.amount_minor:
         raise CommandFailed(
             f"the sellers' parts add up to {money(sum(lost.parts.values()), lost.currency)}; the bank has"
-            f" {money(lost.amount_minor, lost.currency)}"
+            f" {money(lost.amount_minor, lost.currency)}: correct --part"
         )
     known = store.find_refund_outcome(work.connection, lost.refund_key, lock=True)
     if known is not None and known.state != "rejected":
         return False
     if known is not None:
         raise CommandFailed(
-            f"refund {lost.refund_id} was already rejected in this database, and a rejection is final"
+            f"refund {lost.refund_id} was already rejected in this database, and a rejection is final: see"
+            " `transfer_paid_though_refused` in `holdfast recover report`"
         )
     try:
         by_operators = lost.refund_id.startswith(OPERATORS_PREFIX)
@@ -132,13 +133,17 @@ def adopt_refund(work: UnitOfWork, lost: LostRefund) -> bool:
         ) from None
     refund = store.find_refund_outcome(work.connection, lost.refund_key)
     if refund is None:
-        raise CommandFailed(describe_rejection(work))
+        raise CommandFailed(f"{describe_rejection(work)}; check the options against the shop's request")
     if refund.state == "rejected":
         raise CommandFailed(
-            f"order {lost.order_id} is unknown or no longer holds that amount: {refund.reason}"
+            f"order {lost.order_id} is unknown or no longer holds that amount: {refund.reason}. Check --order"
+            " and --part. If the money is released, take the sellers' shares with `holdfast clawback add`,"
+            " book the debit with `holdfast book write-off` and --no-payout, and have the shop repay you"
         )
     if refund.currency != lost.currency:
-        raise CommandFailed(f"order {lost.order_id} is in {refund.currency}; the bank has {lost.currency}")
+        raise CommandFailed(
+            f"order {lost.order_id} is in {refund.currency}; the bank has {lost.currency}: check --order"
+        )
     mark_imported(work.connection, lost.refund_key)
     # A proposal may have held the rest.
     orders = store.lock_orders(work.connection, [(lost.shop_id, lost.order_id)])

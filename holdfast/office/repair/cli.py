@@ -18,6 +18,7 @@ from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.environment import Environment
 from holdfast.office.repair.erasures import LostErasure, find_lost_erasures
 from infra.postgres.states import LossState
+from workers.ordering.lost_decision_store import CORRECTION_PROPOSED
 from workers.recovery.data_loss_store import Loss, find_losses
 from workers.recovery.decisions import Decision, DiscrepancyKind
 from workers.recovery.release_pauses import remind_of_releases
@@ -39,6 +40,18 @@ _STATES: Final[Mapping[LossState, str]] = {
 _OF_EVENTS: Final = frozenset({DiscrepancyKind.EVENT_DISPLACED, DiscrepancyKind.PASSKEY_NOT_RESTORED})
 # These have several lines, or a command to copy.
 _LONG: Final = _OF_EVENTS | {DiscrepancyKind.DECISION_LOST, DiscrepancyKind.DECISION_OVERTAKEN}
+_AFTER_REMEDY: Final = (
+    "compare each lost event with the answer that its shop got: one that was rejected the first time too"
+    " needs no remedy. If the shop does not recognize the newer event, treat its key as stolen. Holdfast"
+    " cannot see that you have applied these remedies, so end each finding with `holdfast recover resume"
+    " --override`"
+)
+_OF_PROPOSALS: Final[Mapping[str, str]] = {
+    "refund_proposed": "propose each refund again: its sellers' shares wait for only one protection day",
+    CORRECTION_PROPOSED: (
+        "propose each correction again: its refund waits only until a day after `holdfast recover resume`"
+    ),
+}
 
 
 @subcommand("recover report")
@@ -46,7 +59,8 @@ def report(*, json: JsonOption = False) -> None:
     """
     List what is still missing or inconsistent after a data loss; exits 1 if anything needs a decision.
 
-    Compares all of the bank's transfers with those in the database. Changes nothing.
+    Compares all of the bank's transfers with those in the database, and prints each finding's remedy. Changes
+    nothing.
     """
     environment = Environment(Resource.DATABASE)
     with environment.engine() as engine:
@@ -133,6 +147,8 @@ def _print_decisions(decisions: Sequence[Decision]) -> None:
                 print_line(f"  {line}")
     for number, remedy in enumerate(remedies, start=1):
         print_line(f"({number}) {remedy}")
+    if any(decision.what in _OF_EVENTS for decision in decisions):
+        print_line(_AFTER_REMEDY)
 
 
 def _print_erasures(erasures: Sequence[LostErasure]) -> None:
@@ -152,7 +168,10 @@ def _print_actions(losses: Sequence[Loss]) -> None:
             ("when (UTC)", "operator", "lost action", "subject"),
             [(action.at, action.operator, action.action, action.subject) for action in gone],
         )
-        print_line("repeat those actions that still apply")
+        print_line("repeat those actions that still apply, starting with key revocations and pauses")
+        for name, remedy in _OF_PROPOSALS.items():
+            if any(action.action == name for action in gone):
+                print_line(f"{name}: {remedy}")
     if any(loss.actions is None for loss in losses):
         print_line(
             "operator actions in that period are unknown: check shops, keys, limits, pauses, freezes,"

@@ -20,6 +20,7 @@ from accounting.actions.review import Review
 from accounting.amounts import AMOUNT_HELP, money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
+from banks.iso20022.statements.republishing_store import mark_unpublished
 from holdfast.office.orders.shop_decisions import lock_shares
 from holdfast.office.payouts import commands as payouts
 from holdfast.office.payouts.pause_commands import describe_remaining_stops, submit_waiting
@@ -31,6 +32,7 @@ from holdfast.office.repair.actions import (
     REFUND_IMPORTED,
     REPLAY_ABANDONED,
     REPLAY_REQUESTED,
+    STATEMENTS_REPUBLISHED,
     SUBTOTALS_REBUILT,
 )
 from holdfast.office.repair.overrides import check_overrides, read_override
@@ -74,7 +76,7 @@ class RequestReplay(Command):
         if self.give_up:
             cancelled = give_up_replay(connection)
             if cancelled is None:
-                raise CommandFailed("no replay is running")
+                raise CommandFailed("no replay is running: see `holdfast recover report` for what remains")
             context.record(REPLAY_ABANDONED, str(cancelled))
             pause_for_incomplete_replay(connection, cancelled)
             return Result(
@@ -119,6 +121,42 @@ class DeclareDataLoss(Command):
         )
 
 
+class RepublishStatements(Command):
+    """
+    Have the bank connector publish its statements and providers' reports again, after a broker was lost.
+
+    The events keep their ids, so nothing is booked twice. This reaches only a connector that shares
+    Holdfast's database; ask any other to republish its statements itself.
+    """
+
+    policy = Policy("recover republish-statements", Approval.OWNER)
+    example = "--since 2026-11-22T14:05:00Z --why 'the broker was lost'"
+
+    since: Annotated[
+        fields.Instant,
+        Option(help="Repeat what was published after this time. Choose one before the broker's backlog."),
+    ]
+    why: fields.RequiredReasonOption
+
+    def execute(self, context: Context) -> Result:
+        if self.since > find_server(context.connection).now:
+            raise BadUsage("--since is in the future: give a time before the loss, with its time zone")
+        marked = mark_unpublished(context.connection, since=self.since)
+        counts = marked._asdict()
+        if not any(marked):
+            return Result(
+                counts,
+                "nothing is changed: the connector has published nothing since then, or has yet to publish"
+                " it again. Start the connector, or give an earlier --since",
+            )
+        context.record(STATEMENTS_REPUBLISHED, "connector", {"since": self.since, **counts})
+        return Result(
+            counts,
+            f"the connector will publish these again: entries: {marked.entries}; statements:"
+            f" {marked.statements}; parts of providers' reports: {marked.report_parts}",
+        )
+
+
 class ResumeAfterDataLoss(Command):
     """
     Resume the payouts that Holdfast stopped when it detected data loss in the database.
@@ -126,7 +164,8 @@ class ResumeAfterDataLoss(Command):
     Run `recover replay` and `recover report` first. A second operator is needed unless the replay was
     complete and the database has every transfer that the bank made, with its outcome. It refuses while the
     report has findings other than credits, or the bank does not answer, unless --override names each. The
-    action log records what was overridden. Nobody can resume while payments are in doubt.
+    action `forgetting_ended` and the output of --json list what was `overridden`, and any `bank_error`.
+    Nobody can resume while the report lists `payments_in_doubt`.
     """
 
     policy = Policy("recover resume", Approval.OWNER, "resuming payouts")
@@ -277,11 +316,13 @@ class _ImportTransfer(Command):
                 require_no_doubt(connection, f"the connector does not know {what}")
             raise CommandFailed(
                 f"the bank has no transfer {end_to_end_id}, the id for {what} of shop {self.shop}:"
-                " check both against the shop's records"
+                " check both against the shop's records. If they are right, it has not left: have the shop"
+                " void it in its books, and ask for a new request"
             )
         if found.status is BankStatus.REJECTED:
             raise CommandFailed(
-                f"the bank rejected {end_to_end_id}: no money moved, so there is nothing to import"
+                f"the bank rejected {end_to_end_id}: no money moved, so there is nothing to import. If it is"
+                " still due, have the shop or the seller request it again"
             )
         self._at_bank = found
 
@@ -326,7 +367,7 @@ class _ImportTransfer(Command):
 
 def _read_transfer_id(value: str) -> str:
     if not re.fullmatch(r"[0-9a-fA-F]{32}", value):
-        raise ValueError("must be the 32 hexadecimal digits that `holdfast recover report` lists")
+        raise ValueError("must be 32 hexadecimal digits: give the id that `holdfast recover report` lists")
     return value.lower()
 
 
@@ -338,6 +379,9 @@ class ImportPayout(_ImportTransfer):
     --withdrawal if the shop knows that id, and otherwise --transfer. The seller must have the account that
     was paid. Amount and state come from the bank. If the seller's available balance is too low, the rest
     becomes debt, which later sales pay off. Nothing is sent to the bank.
+
+    With --transfer, the shop gets the events of a withdrawal whose id begins with `imported-`, and a later
+    request for the same transfer gets that answer again.
     """
 
     policy = Policy(

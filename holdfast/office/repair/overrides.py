@@ -39,13 +39,15 @@ def read_override(text: str) -> str:
         return text
     kind, _, count = text.partition("=")
     if kind == DiscrepancyKind.IN_DOUBT:
-        raise ValueError(f"{kind} cannot be overridden: end the doubt with `holdfast bank files confirm`")
+        raise ValueError(
+            f"{kind} cannot be overridden: confirm the bank's list with `holdfast bank files confirm`"
+        )
     if kind == DiscrepancyKind.CREDIT_WITHOUT_ORDER:
-        raise ValueError(f"{kind} needs no override")
+        raise ValueError(f"{kind} needs no override: remove that option")
     if kind not in RISKS or not count.isdecimal():
         raise ValueError(
-            "must be `bank`, or a problem of `holdfast recover report` with its count, such as"
-            f" {DiscrepancyKind.UNKNOWN_TO_US}=1"
+            "must be `bank`, or a problem with its count, such as"
+            f" {DiscrepancyKind.UNKNOWN_TO_US}=1: see `holdfast recover report`"
         )
     return f"{kind}={int(count)}"
 
@@ -74,7 +76,7 @@ def check_overrides(
             f" {_as_options(required)}"
         )
     else:
-        sentences.append("Nothing needs an override")
+        sentences.append("Nothing needs an override: repeat the command without it")
     return ". ".join(sentences)
 
 

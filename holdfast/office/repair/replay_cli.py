@@ -68,6 +68,9 @@ def replay(
     The relay process reads them from the copy that RabbitMQ keeps in a stream. Events that the database
     already has are skipped, so it is safe to repeat. Exits 1 if the stream does not reach back far enough or
     may have a gap, both of which pause releases, or if some events were displaced or not accepted.
+
+    Expect about a minute for a few seconds of lost traffic, and longer if disputes, refunds or one seller's
+    requests are frequent. The relay logs its progress as `replay_window_done` and `replay_wait_done`.
     """
     command = RequestReplay(since=since, give_up=give_up, why=why)
     with submitting(command) as me:
@@ -109,7 +112,10 @@ def _newest(environment: Environment) -> Replay:
     with environment.reading() as connection:
         found = find_newest_replay(connection)
     if found is None:
-        raise CommandFailed("the replay's record is gone: the database has lost data again")
+        raise CommandFailed(
+            "the replay's record is gone, so the database has lost data again: check that only one server"
+            " accepts writes, and run `holdfast recover replay` again"
+        )
     return found
 
 
@@ -130,6 +136,7 @@ def _print_outcome(done: Replay, gap: Gap | None) -> None:
     if done.withheld:
         print_line(
             f"{done.withheld} withdrawals are withheld for insufficient funds: the relay's log"
-            " lists them, and `holdfast recover report` shows which of them the bank has paid"
+            " lists them, and `holdfast recover report` shows which of them the bank has paid. Once their"
+            " money is released or carried over again, repeat this command with the restore point as --since"
         )
     print_line(_CANNOT_COME_BACK)

@@ -3,7 +3,16 @@ Pure rules that decide whether a replay has reproduced each lost event.
 
 Intake stays open during a recovery, so a newer event can use up the id or a business key of a lost one. The
 lost event is then *displaced*: the lost database had accepted it and would have rejected the newer one, and
-this database has done the opposite.
+this database has done the opposite. That needs no thief: a shop that numbers its withdrawals and was restored
+too sends `w-1` again, for another seller. Each type declares its business keys in `HANDLING.keys`.
+
+These are no findings: a repeat with the same content, even if it is sealed again; a lost event with invalid
+data; and one that conflicts with an event that arrived before it. The name in a KYC result and the details
+that a bank may report later are not compared.
+
+A finding can be false, because nothing shows whether the lost database rejected an event for another reason.
+In a replay that operators start, a repeat that was rejected before then is a finding too: a repeated dispute
+may have been rejected only because its order was still lost.
 """
 
 import math

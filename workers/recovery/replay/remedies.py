@@ -6,41 +6,52 @@ from typing import Final
 from accounting.amounts import money
 from schemas.inbound import INBOUND
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.recovery.decisions import Decision, DiscrepancyKind
+from workers.recovery.decisions import CHARGE_LOST_PAYMENT, Decision, DiscrepancyKind
 from workers.recovery.replay.decisions import FindingKind, UnreproducedEvent
 
 _OF_SELLER: Final = (
-    "freeze the seller, and ask them which of their accounts, password and withdrawals are their own. Remove"
-    " other accounts, reject other withdrawals, and reset the password if in doubt. Then unfreeze the seller,"
-    " who repeats the lost request"
+    "whoever has the shop's key may have kept an old password or account valid. Run `holdfast seller freeze`,"
+    " and ask the seller which accounts and withdrawals in `holdfast seller show` are their own. Remove other"
+    " accounts with `holdfast seller destination remove`, and reject other withdrawals with `holdfast"
+    " withdrawal reject`; their money returns some minutes after payouts resume. If the lost request set a"
+    " password or a passkey, run `holdfast seller reset-password`. Then run `holdfast seller unfreeze`, and"
+    " have the seller repeat the lost request"
 )
-# By the queue of the lost event's type. docs/operate/lost-events.md has the commands.
+# By the queue of the lost event's type.
 REMEDIES: Final[Mapping[str, str]] = {
     "payout.withdrawal": (
-        "if the bank has paid it, run `holdfast recover import payout`; otherwise its seller withdraws again"
+        "if the bank has paid it, run `holdfast recover import payout`; otherwise have the shop send it again"
+        " under a new event id"
     ),
     "payout.seller": _OF_SELLER,
     "payment.intake": (
-        "have the shop send the lost order under a new id and reference, and give it its buyer's credit with"
-        " `holdfast suspense assign`, after `suspense undo` if that has funded the newer order"
+        "act within the newer order's protection period, or run `holdfast releases pause`. Have the shop send"
+        " the lost order under a new id and reference. If its buyer's credit has funded the newer order, run"
+        " `holdfast suspense undo`. Then give that credit to the resent order with `holdfast suspense"
+        " assign`. If the newer order has no buyer, run `holdfast order cancel`. If its money is already"
+        " released, instead run `holdfast clawback add` for its seller, and `holdfast seller credit` for the"
+        " lost order's, who must be enrolled or have had another order"
     ),
     "escrow.dispute": (
         "have the shop check the order, and send the lost request under new ids. If the bank has paid its"
-        " refund, run `holdfast recover import refund` instead"
+        " refund, run `holdfast recover import refund` instead. If a lost dispute's money has been released"
+        " and the buyer is right, run `holdfast clawback add`, and have the shop pay the buyer"
     ),
     "payment.bank": (
-        "compare both with the bank's statement. If the newer one is not on it, revoke the bank's key. If"
-        " both are, the lost one must be sent again under an event id and entry id of its own"
+        "compare both with the bank's statement. If the newer one is not on it, run `holdfast bank key"
+        " revoke`. If both are, the sender has used one id twice: have it send the lost one again under an"
+        " event id and a `statement_line` of its own"
     ),
 }
 _TRANSFER_TAKEN: Final = (
-    "the newer request has the lost one's id at the bank, and is neither sent nor settled. Fail it with"
-    " `resolve --not-paid`. If the bank has paid the lost one, charge that to its seller with `holdfast"
-    " clawback add`, book the bank's debit with `holdfast book write-off`, and have the shop repay you"
+    "the newer request has the lost one's id at the bank, and is neither sent nor settled. Ask the bank"
+    f" whether it has paid the lost one; treat a payment that it never got as rejected. {CHARGE_LOST_PAYMENT}"
 )
 _REFUSED_BY_GATE: Final = (
-    "if the bank has paid a refund for the lost event, run `holdfast recover import refund`. Otherwise, if"
-    " the event was accepted before the restore, have the shop send the same data under a new event id"
+    "it was replayed before `holdfast migrate --finalize`. If the bank has paid a refund for the lost event,"
+    " run `holdfast recover import refund`, with its --fee. Otherwise, if the event was accepted before the"
+    " restore, have the shop send the same data under a new event id. Once the hold is released, a refund"
+    " needs the shop's --refund-days"
 )
 _REPLAY_AGAIN: Final = "its id was taken after the replay: run `holdfast recover replay`, and look again"
 _MAY_BE_FORGED: Final = (

@@ -1,4 +1,4 @@
-"""The command with which operators end the doubt after a data loss, by the bank's list of received files."""
+"""The command with which operators reconcile payment files with the bank's list after a data loss."""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -51,11 +51,12 @@ def _read_period(connection: Connection, _values: Values) -> Figures:
 
 class ConfirmBankList(Command):
     """
-    End the doubt after a data loss with the count and total of the bank's payment files.
+    Confirm which payment files the bank has received, by their count and total, after a data loss.
 
     Take both from the bank's list of all payment files received since the time in `holdfast recover report`,
     including rejected, future-dated and held ones. A statement is not enough. If the figures differ from
-    Holdfast's, the command asks for the payments of the missing files.
+    Holdfast's, the command asks for the payments of the missing files. Until the loss has ended, a second
+    list can add files and payments, but cannot correct or remove one.
     """
 
     policy = Policy("bank files confirm", Approval.TWO, "confirming the bank's list of payment files")
@@ -108,7 +109,8 @@ class ConfirmBankList(Command):
             metavar="FILE",
             help="Only if the figures differ: a CSV file with the columns file, end_to_end_id, amount,"
             " currency and account, and one row for each payment. A file that Holdfast knows needs only its"
-            " id.",
+            " id. If several accounts have one currency, name the debited one in a column from_account. At"
+            " most 100,000 rows.",
         ),
     ] = None
     not_received: Annotated[
@@ -138,13 +140,16 @@ class ConfirmBankList(Command):
         try:
             return read_bank_list(self.received.content)
         except Unreadable as error:
-            raise BadUsage(f"{self.received.name}: {error}") from None
+            raise BadUsage(f"{self.received.name}: {error}; correct the file") from None
 
     def execute(self, context: Context) -> Result:
         connection = context.connection
         losses = store.find_losses_to_confirm(connection)
         if not losses:
-            raise CommandFailed("no data loss is unresolved, or no bank connector uses this database")
+            raise CommandFailed(
+                "no data loss is unresolved, or no bank connector uses this database: see"
+                " `holdfast recover report`"
+            )
         until = format_rfc3339(max(loss.until for loss in losses))
         if any(action["details"].get("lost_until") != until for action in context.approved_effect or ()):
             raise CommandFailed("more data was lost since this was proposed: ask the bank for a new list")

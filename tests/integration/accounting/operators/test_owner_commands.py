@@ -89,12 +89,24 @@ def _reseal(owner, harness):
     assert owner("recover", "rebuild-rollup", "--why", "loaded from a dump", "--json").json["postings"] > 0
 
 
+def _republish(owner, harness):
+    harness.execute(
+        "INSERT INTO connector.settlement_parts (event_id, file, data, published_at)"
+        " VALUES ('part-1', 'report.csv', '{}', clock_timestamp())"
+    )
+    since = ("--since", "2026-01-01T00:00:00Z")
+    assert (
+        owner("recover", "republish-statements", *since, "--why", "lost", "--json").json["report_parts"] == 1
+    )
+
+
 _USES = {
     "retention run": _retain,
     "migrate": lambda owner, _: owner("migrate", "--finalize"),
     "database roles": lambda owner, _: owner("database", "roles"),
     "recover declare": _declare,
     "recover replay": _replay,
+    "recover republish-statements": _republish,
     "recover resume": _resume,
     "recover reseal": _reseal,
 }
