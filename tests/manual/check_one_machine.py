@@ -38,7 +38,7 @@ SET_UP = read_set_up()
 REHEARSAL = read_commands("restore.md", "Rehearse the restore")
 RESTORE = read_commands("restore.md", "Restore on an empty machine")
 IMPORT = read_commands("restore.md", "Import a lost payout")
-RETURN = read_commands("restore-cases.md", "Return to the old machine")
+RETURN = read_commands("restore.md", "Return to the old machine")
 [END_THE_LOSS] = [command for command in RESTORE if "recover resume" in command]
 
 _SETTINGS = "/etc/holdfast/machine.conf"

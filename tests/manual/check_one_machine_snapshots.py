@@ -32,7 +32,7 @@ pytestmark = pytest.mark.timeout(3600)
 
 [REPLACE_THE_KEY] = [command for command in read_commands("../runbook.md") if "age-keygen" in command]
 [FETCH_THE_FILE_KEY] = [command for command in read_commands("../runbook.md") if "files.key" in command]
-DECRYPT = re.search(r"rsync .* decrypt .*", read_page("lost-connector.md"))[0]
+DECRYPT = re.search(r"rsync .* decrypt .*", read_page("recover.md"))[0]
 _ROLLED_BACK = "this machine was rolled back"
 _KEPT = "/var/lib/holdfast-kept/hausbank"
 # Releases up to 0.13 write it, and take it as proof that the copy has every payment file.

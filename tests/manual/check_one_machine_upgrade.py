@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     COMMIT_OF_0_12,
@@ -35,10 +36,7 @@ from tests.workflow_support.child_processes import wait_until
 pytestmark = pytest.mark.timeout(3600)
 
 PULL, UPGRADE, FINALIZE = read_commands("upgrade.md", "One machine")
-ROLL_BACK = [
-    *read_commands("roll-back.md", "One machine"),
-    *read_commands("roll-back.md", "Check the rollback"),
-]
+ROLL_BACK = [*commands_under("Roll back one machine"), *commands_under("Check the rollback")]
 OLD_RELEASE = "holdfast 0.13.0\n"
 OLD_PYTHON = "/opt/python-3.14/bin/python3.14"
 NEW_VERSION = "99.0.0"

@@ -1,7 +1,7 @@
 """
 Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
-The previous release's upgrade is also rolled back by docs/operate/roll-back.md, and repeated after more
+The previous release's upgrade is also rolled back by that page, and repeated after more
 trade. Older ones are stopped and finalized, with messages left in their queues. The pages' commands run in a
 shell, where stand-ins record the calls of `systemctl`. A process then starts from the environment that its
 unit names.
@@ -484,7 +484,7 @@ def trade(site, shop, between):
 
 
 def roll_back(site):
-    site.follow("Return to the old processes")
+    site.follow("Roll back other installations")
     assert site.runs_only(site.old)
     site.check_logins()
 
@@ -520,7 +520,7 @@ def stop_and_upgrade(site, shop):
     assert_cannot_start(site, site.new, "stop every process")
     assert "stop every process" in site.init(exit_code=1)
     site.stop(*site.workers)
-    site.follow("From a release before 0.13.0")
+    site.follow("4. Finalize")
     sell(shop, 6, 70)
     sell(shop, 7, 10)
     site.follow("1. Migrate", "2. Check the broker users")

@@ -41,7 +41,7 @@ class Site:
         self.values = {}
         self._balance = Decimal(0)
         self._statements = 0
-        self._owner = commands_of("backup.md", "Recover from data loss")[0]
+        self._owner = commands_of("recover.md", "Before you start")[0]
         self._ada = commands_under("Add the bank")[0]
 
     def run(self, command, shell=":", **options):

@@ -64,7 +64,7 @@ def test_the_manual_recovers_from_the_loss_of_both_servers(site):
 
     site.values["2026-11-22T14:05:00Z"] = f"{moment - timedelta(days=1):%Y-%m-%dT%H:%M:%SZ}"
     rebuild_the_broker(site, shop)
-    pause_payouts, pause_releases, *others = commands_of("without-stream.md")
+    pause_payouts, pause_releases, *others = commands_of("recover.md", "Recover without the stream")
     site.as_ada(pause_payouts)
     site.as_ada(pause_releases)
     with site.machine.running(run), closing(shop):
@@ -122,7 +122,7 @@ def trade_after_restore_point(site, shop):
     """What the restore loses: a carry-over, two payouts from it, a password change and an order."""
     (site.folder / "balances.csv").write_text("seller_id,amount,currency\ns-2,300,EUR\ns-3,200,EUR\n")
     site.values["2026-11-23/7"] = site.entry_of(50_000)
-    site.as_ada(next(command for command in commands_of("backup.md") if "carry-over" in command))
+    site.as_ada(next(command for command in commands_of("recover.md") if "carry-over" in command))
     lost = {"resent": site.pay_out(shop, "s-2", 12_000), "imported": site.pay_out(shop, "s-3", 5_000)}
     secrets = {"old_password": outsider.PASSWORD, "new_password": NEW_PASSWORD}
     event_id, data = shop.seals({"seller_id": "s-2"}, **secrets)
@@ -153,7 +153,8 @@ def lose_both_servers(site, moment):
 
 def rebuild_the_broker(site, shop):
     """The shop connects first with a new password, as without a backup of its user, then with its old one."""
-    _, add_user, tag, init, import_user, make_password, write_user, renew = commands_of("lost-broker.md")
+    commands = commands_of("recover.md", "Replace a lost broker")
+    _pause, add_user, tag, init, import_user, make_password, write_user, renew = commands
     site.on_broker(add_user, types=[site.servers.password])
     site.on_broker(tag)
     site.run(init)
@@ -171,8 +172,8 @@ def rebuild_the_broker(site, shop):
 
 def recover(site, shop, lost, commands):
     doctor, first_report, republish, resend_events, resume_releases, resume_payouts = commands
-    recovery = commands_of("backup.md", "Recover from data loss")
-    _shell, replay, report, carry_over, import_payout, resume, status, audit, _override = recovery
+    recovery = commands_of("recover.md", "Recover with a replay")
+    replay, report, carry_over, import_payout, resume, status, audit, _override = recovery
     wait_until(lambda: site.sql("SELECT 1 FROM forgotten"), what="the loss is detected")
     site.as_owner(doctor, exit_code=1)
     assert [what for what, _ in site.findings() if what == "payments_in_doubt"], (
@@ -183,7 +184,7 @@ def recover(site, shop, lost, commands):
     site.values["--count 2 --total '300.00 EUR'"] = (
         f"--count {len(files)} --total '{total_minor / 100:.2f} EUR'"
     )
-    site.as_ada(commands_of("lost-connector.md", "End the doubt")[0])
+    site.as_ada(commands_of("recover.md", "Reconcile with the bank's list")[0])
     site.entry_of(4_400)
     site.as_owner(first_report, exit_code=1)
     assert "ask shops to resend" in site.as_owner(replay, exit_code=1)

@@ -1,7 +1,7 @@
 """
 After a real restore, newer events take the place of lost ones.
 
-Nothing is paid until operators have followed docs/operate/lost-events.md. All balances are then correct.
+Nothing is paid until operators have applied the report's remedies. All balances are then correct.
 """
 
 import pytest

@@ -41,7 +41,7 @@ def test_init_lets_a_shops_broker_user_publish_new_event_types(site):
 
     def restore_the_user():
         site.on_broker(
-            next(command for command in commands_of("lost-broker.md") if "import_definitions" in command)
+            next(command for command in commands_of("recover.md") if "import_definitions" in command)
         )
         wait_until(lambda: "shop.acme" in str(site.servers.api("GET", "topic-permissions")), what="the user")
         assert refused() == current_types() - OLD_TYPES != set()
@@ -61,7 +61,7 @@ def test_init_lets_a_shops_broker_user_publish_new_event_types(site):
     site.servers.api("DELETE", "users/shop.acme")
     assert "shop.acme" not in site.run(init)
     restore_the_user()
-    site.run([command for command in commands_of("lost-broker.md") if "holdfast init" in command][1])
+    site.run([command for command in commands_of("recover.md") if "holdfast init" in command][1])
     assert refused() == set()
 
     site.servers.rabbitmq.load(user_definitions([user_with("acme", [])], "holdfast", {"shop.acme": PASSWORD}))

@@ -1,4 +1,4 @@
-"""The remedies of docs/operate/lost-events.md that the tests with real restores do not follow."""
+"""The remedies of `recover report` that the tests with real restores do not follow."""
 
 import pytest
 

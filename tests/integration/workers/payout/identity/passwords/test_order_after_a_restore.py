@@ -50,7 +50,7 @@ from workers.recovery.undecided_withdrawals import review_undecided
 OLD = PASSWORD
 NEW = "an entirely new one"
 THIRD = "the thief's own choice"
-REPLAY_PAGE = Path(__file__).parents[6] / "docs/operate/replay.md"
+RECOVERY_PAGE = Path(__file__).parents[6] / "docs/operate/recover.md"
 OTHER_ACCOUNT = DESTINATION | {"holder_name": "Somebody Else"}
 
 
@@ -428,7 +428,7 @@ def test_transfer_is_sent_once_the_sellers_held_password_change_is_decided(harne
 
 
 def test_documented_query_finds_sellers_whose_requests_were_out_of_order(harness, platform):
-    [query] = re.findall(r"```sql\n(.*?)```", REPLAY_PAGE.read_text(), re.DOTALL)
+    [query] = re.findall(r"```sql\n(.*?)```", RECOVERY_PAGE.read_text(), re.DOTALL)
     robbed, unharmed, before = (harness.a_seller(platform) for _ in range(3))
     send(harness, platform.changes_password(before, old=OLD, new=NEW))
     since = harness.value("SELECT clock_timestamp()")
