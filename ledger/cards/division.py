@@ -13,6 +13,10 @@ with a request, and all that is booked follows from the order's totals:
     a loss of 40.00 names B: B bears it
     it names nobody: nobody bears it yet, and the order's money waits until the shop names a seller
     a loss of 60.00 names A, for whom 60.00 is declared too: the shop bears it, and B nothing
+
+A later fact moves a booked loss, which can need the shop's money. Suppose all have shared a chargeback of
+60.00, A has withdrawn everything, and A is then named. At a commission of 10 %, B gets 21.60 back, which
+becomes A's debt. The move waits until the shop's payable platform balance covers that.
 """
 
 from collections.abc import Mapping
@@ -74,7 +78,8 @@ def divide_chargeback(totals: Totals, position: Position, rooms_minor: Mapping[S
     Divide a paid order's chargeback among the sellers whom it names.
 
     All share the rest, in proportion to what they have left, only as far as someone has decided that. An
-    order with one seller needs no decision, nor does a loss of all that is left.
+    order with one seller needs no decision, nor does a loss of all that is left. What sellers shared before
+    the upgrade to 0.14 was finalized stays shared.
 
     `rooms_minor` is what each seller would have of the order without the chargeback. Operators' clawbacks
     lower it, and cover what does not fit. `position` is the booked one, which may be waiting for the shop to

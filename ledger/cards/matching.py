@@ -16,6 +16,9 @@ What is left names nobody. With splits of 60.00 for A and 40.00 for B:
     a dispute names A, and a refund B; the report has a refund of 40.00: B bears 40.00, and A nothing
     the same with a request of 40.00 for A: B still bears 40.00, and the request awaits its line
     the report has another refund of 50.00: 40.00 settles the request, and 10.00 names nobody
+
+If a case or an assignment takes the line that had settled a declared refund, that refund is reserved again,
+without an event.
 """
 
 from collections import Counter

@@ -9,6 +9,8 @@ With 20.00 declared for seller B:
     a dispute of 20.00 names B: it is that refund only if that was a resolution, or if it has failed
 
 So a seller is never charged twice for one refund. If it was a second one, its line names nobody, and waits.
+The shop ends that wait by sending the declared refund's missing notice, or by giving that notice shares. The
+refund of a surplus needs no shares, and costs the sellers nothing.
 """
 
 from collections import Counter

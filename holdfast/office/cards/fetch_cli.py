@@ -51,7 +51,18 @@ def fetch_reports(
     url: Annotated[str | None, typer.Option(help="The API's address, if not the live one.")] = None,
     json: JsonOption = False,
 ) -> None:
-    """Download new settlement reports for the bank connector. Needs no broker or database."""
+    """
+    Download new settlement reports for the bank connector. Needs no broker or database.
+
+    Stripe itemises only automatic payouts. Each run starts 30 days before the last success, or at --since if
+    you have moved that back.
+
+    Adyen needs a report user's API key, and the settlement details report as CSV for each batch. Give
+    --merchant-account and --first-batch instead of --since. A run stops after five missing batches in a row.
+
+    To fetch everything again, delete .fetched/NAME.json in the incoming folder. A report that is fetched
+    twice, or also exported by hand, is booked once.
+    """
     is_production = Environment(Resource.NOTHING).settings.environment is settings.Environment.PRODUCTION
     address = _check_url(url or _URLS[source])
     if source is FetchedProvider.STRIPE:

@@ -43,6 +43,8 @@ def find_freezing(totals: Totals, outlook: Outlook) -> list[Case]:
 
     A lost or refunded case stops freezing when it has its line. A lost dispute also does when its chargeback
     is booked and its sellers have nothing more to bear, as after 60.00 is charged back and 20.00 returned.
+    Stripe reports a partly won dispute that way. Nor is there more to bear if the chargeback took the place
+    of a failed refund, or of a resolution's refund, of the same amount.
 
     The cases of `totals` have their whole amounts.
     """

@@ -4,6 +4,9 @@ Freeze and unfreeze the held money of a card order's cases.
 A freeze is a dispute that Holdfast opens and resolves itself, so releases, lists and alerts treat it like any
 other. A case gets a new one whenever it must freeze other holds. If its shop or operators resolve it, the
 case freezes nothing until its next notice, and a lost or refunded one never again for lack of sellers.
+
+If an assignment with the case's id follows its notices, the freeze moves to the assignment's sellers, or to
+all once it is withdrawn.
 """
 
 from collections import defaultdict

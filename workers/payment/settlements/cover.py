@@ -7,6 +7,8 @@ more out of `clearing` than is in it plus that balance.
 
 For example, a settlement of 93.00 has a payment of 100.00 and a refund of 7.00 that is in manual review. With
 a platform balance of 10.00 the order is funded: `clearing` is then -7.00, and the shop can be paid 3.00.
+
+The money of a line that waits for cover stays in `clearing`, which safeguarding counts.
 """
 
 from dataclasses import dataclass
@@ -88,6 +90,7 @@ class Cover:
         Deduct the funding of an order that is released at once; False unless its commission covers its fee.
 
         The platform balance may be negative. It does not fall, and sellers get no more than `clearing` loses.
+        Of 50.00 with a commission of 5.00 and a fee of 1.00, the seller gets 45.00 and the shop 4.00.
         """
         if not 0 < change.fee_minor <= commission_minor:
             return False

@@ -40,6 +40,8 @@ def ways_to_pay(settlement: Settlement, waiting: Iterable[Settlement]) -> dict[i
 
     A provider may carry a negative balance forward. So the candidates are the settlement alone, its sum with
     the provider's negative settlements, and its sum with all earlier ones from the first negative one on.
+    Settlements of -100.00, 60.00 and 200.00 are thus all paid by a credit of 160.00.
+
     `waiting` includes `settlement` and is in order of arrival.
     """
     ways: dict[int, tuple[Settlement, ...]] = {settlement.net_minor: (settlement,)}
@@ -89,6 +91,15 @@ def decide_matches(
 
     An entry fits if it has the amount, and the settlement's id or the provider's account or statement text.
     The id is the strongest evidence, because a provider pays all its customers alike.
+
+    Anybody can write the statement text, whose case and punctuation are ignored. So it counts only if:
+
+    - the credit is booked within 14 days of the report's arrival;
+    - it quotes no order, and no order of the shop from the last 30 days awaits a transfer of its amount; and
+    - no other shop has registered the text, or the credit is on the shop's own collection account.
+
+    Once a later report repeats a settlement's sum as a line, that settlement is taken to have failed, and
+    only an entry with its id pays it. A credit that came before that report has paid it already.
     """
     by_amount: dict[tuple[str, int], list[BankEntry]] = defaultdict(list)
     for entry in entries:

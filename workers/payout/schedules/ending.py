@@ -1,4 +1,9 @@
-"""End schedules inside the transaction that makes it necessary, and notify their shops."""
+"""
+End schedules inside the transaction that makes it necessary, and notify their shops.
+
+An undecided run of an ended schedule is rejected, and a pending or accepted one continues. A payout that
+fails because of its seller's debt ends no schedule.
+"""
 
 from collections.abc import Iterable, Mapping
 from uuid import UUID

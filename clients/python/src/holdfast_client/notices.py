@@ -79,7 +79,8 @@ def stripe_notice(event: _StripeEvent, *, provider: str) -> dict[str, Any] | Non
     is_refund = event_type.startswith(("refund.", "charge.refund."))
     if not (is_refund or event_type.startswith("charge.dispute.")):
         return None
-    # The object's status decides, so it does not matter which event carries it.
+    # The object's status decides, so it does not matter which event carries it. For `prevented` that is
+    # unconfirmed, which is why shops subscribe to all of these events.
     case = event["data"]["object"]
     if "payment_intent" not in case or not case["payment_intent"]:
         return None

@@ -4,7 +4,7 @@ Makes an order's `hold.refunded` events at Stripe, so that the buyer gets their 
 Each call first reads what the buyer already has. For an order of 100.00 with one event of 40.00:
 
     100.00 is captured: it refunds 40.00, and marks that refund with the event's id
-    a refund has that mark: nothing, even if Stripe has forgotten the idempotency key
+    a refund has that mark: nothing, even after the 24 hours for which Stripe keeps an idempotency key
     70.00 is captured: it refunds 10.00
     a refund or chargeback has no known cause: nothing, until a person says whether it is the same money
 """
@@ -68,7 +68,8 @@ def refund_at_stripe(
         order: the data of the order's `order.paid`.
         refunds: the data of every `hold.refunded` of the order so far, by event id. Add `made_as` to one
             that must not be made: Stripe's id of the refund or dispute that has repaid it, or other text.
-        separate: the ids of Stripe's refunds and disputes that repay none of these events.
+        separate: the ids of Stripe's refunds and disputes that repay none of these events. Before API
+            version 2025-03-31, a partial capture created a refund of the rest, which belongs here.
 
     Returns:
         The `made_as` of each event. That is the PaymentIntent's id if the money was never captured.

@@ -1,4 +1,9 @@
-"""Record verdicts on sellers' identities, and resume the transfers that waited for them."""
+"""
+Record verdicts on sellers' identities, and resume the transfers that waited for them.
+
+The view `seller_verifications` says which verdict counts. It applies to every withdrawal that is requested
+after it. Names are compared again when a transfer is submitted, and after each verdict until the upload.
+"""
 
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime

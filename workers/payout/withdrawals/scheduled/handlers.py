@@ -2,6 +2,13 @@
 Book the runs of schedules, and decide them once the events that arrived before them have taken effect.
 
 A run is a withdrawal without a password attempt, so it neither needs nor changes the seller's lockout state.
+
+Its amount is fixed when it is sent. If a chargeback of 30.00 is booked before a run of 65.00 is decided, the
+run is rejected with `insufficient_funds`, and 35.00 is paid on the next due date.
+
+After a restore, the replay books lost runs with their original amounts, and in their order among the seller's
+withdrawals. In two situations it cannot, so `holdfast recover report` lists the transfer and payouts stay
+stopped: the schedule has ended since, or two schedulers sent different amounts and the later one was paid.
 """
 
 from collections.abc import Mapping, Sequence

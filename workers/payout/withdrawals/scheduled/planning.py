@@ -130,6 +130,9 @@ def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime
 
     The others were missed, by an outage or for a limit, and are made late. Without this distinction, a seller
     who had nothing on Monday would get the weekly payout as soon as money is released on Wednesday.
+
+    Only today's minimum, holdback and verification are known. A scheduler that has just started may therefore
+    make a run late that was skipped on its day.
     """
     late = {id_: run for id_, run in due.items() if run.day_ended_at <= now}
     if not late:
