@@ -153,7 +153,8 @@ def test_python_examples_in_client_readme_and_scheduled_payouts_guide_run(system
     system.holdfast("shop", "update", shop.id, "--scheduled-payouts")
     page_key = generate_key(shop.folder / "page.key")
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)
-    blocks = python_blocks(README) + python_blocks(CHECKOUT / "docs/shops/scheduled-payouts.md")
+    schedule_example, _verification = python_blocks(CHECKOUT / "docs/shops/sellers.md")
+    blocks = [*python_blocks(README), schedule_example]
     *_, withdrawal, balance, schedule = shop.run_program("".join(blocks), api_url=api.url).split()
     assert withdrawal in {"withdrawal.accepted", "withdrawal.pending"}
     assert (balance, schedule) == ("balance.reported", "seller.accepted")

@@ -46,7 +46,7 @@ def test_seller_can_withdraw_only_while_verified(system, tmp_path):
             withdraw("w-1")
         assert state() == "unverified"
 
-        [example] = python_blocks(CHECKOUT / "docs/shops/verification.md")
+        _schedule, example = python_blocks(CHECKOUT / "docs/shops/sellers.md")
         publisher = shop.publisher(key=tmp_path / "compliance.key", api_url=api.url)
         exec(example, {"holdfast": publisher})  # noqa: S102 - our own page
         withdraw("w-2")

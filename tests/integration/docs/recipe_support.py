@@ -10,12 +10,15 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import an_event, order_paid
 from tests.workflow_support.system import CHECKOUT
 
-CHANGE_AN_ORDER = "shops/change-an-order.md"
+RECIPES = "shops/recipes.md"
 METHODS = pytest.mark.parametrize("method", ["transfer", "card"])
 
 
-def section(title, page=CHANGE_AN_ORDER):
+def section(title, page=RECIPES):
+    """Return the text under a heading of level 2 or 3, with its subsections."""
     text = (CHECKOUT / "docs" / page).read_text()
+    if f"\n### {title}\n" in text:
+        return re.split(r"\n###? ", text.split(f"\n### {title}\n")[1])[0]
     return text.split(f"\n## {title}\n")[1].split("\n## ")[0]
 
 
@@ -23,7 +26,7 @@ def minor(cell):
     return 0 if cell in {"none", "nothing"} else int(cell.replace(".", ""))
 
 
-def table(title, page=CHANGE_AN_ORDER):
+def table(title, page=RECIPES):
     """Return the rows of a section's table, without its head."""
     rows = re.findall(r"^\| (.*) \|$", section(title, page), flags=re.MULTILINE)[2:]
     assert rows
@@ -33,7 +36,7 @@ def table(title, page=CHANGE_AN_ORDER):
 class Shop(CardShop):
     """The page's shop `acme`; it keeps track of what its buyers have paid."""
 
-    def __init__(self, harness, method, *, page=CHANGE_AN_ORDER, **terms):
+    def __init__(self, harness, method, *, page=RECIPES, **terms):
         super().__init__(harness, **{"currency": "EUR", "fee_bps": 1_000, "refund_days": 14} | terms)
         self.page = page
         self.is_card = method == "card"

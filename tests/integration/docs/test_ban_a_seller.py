@@ -1,4 +1,4 @@
-"""The recipe of docs/shops/ban-a-seller.md, with the page's own JSON and commands."""
+"""The ban of a seller in docs/shops/recipes.md, with the page's own JSON and commands."""
 
 from datetime import UTC, datetime
 
@@ -25,7 +25,7 @@ def method():
 def shop(make_harness, method):
     """Return a shop whose seller `s-1` is paid daily, and can withdraw 18.00."""
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
-    shop = Shop(harness, method, page="shops/ban-a-seller.md", refund_days=0)
+    shop = Shop(harness, method, refund_days=0)
     allow_schedules(harness, shop.id)
     shop.enrol("s-1")
     harness.send_seller_requests(shop.platform.sets_schedule("s-1", currency="EUR"))
@@ -91,7 +91,7 @@ def test_ban_recipe_refunds_buyers_and_pays_the_remainder_after_unfreezing(shop,
     shop.release(cart)
     assert shop.outcome() == (8_000, 3_600, 800)
 
-    assert shop.run(holdfast, "Pay what remains", "--second-operator", "ben").exit_code == 0
+    assert shop.run(holdfast, "5. Pay what remains", "--second-operator", "ben").exit_code == 0
     run_schedules(shop)
     assert paid_out(shop) == 0
     shop.pay_out("s-1", 3_600)

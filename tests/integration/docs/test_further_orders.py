@@ -1,8 +1,8 @@
-"""The tips, deposits and exchanges of docs/shops/change-an-order.md, on a clock that the test steps."""
+"""The tips, deposits and exchanges of docs/shops/recipes.md, on a clock that the test steps."""
 
 import pytest
 
-from tests.integration.docs.recipe_support import METHODS, Shop, minor, table
+from tests.integration.docs.recipe_support import METHODS, Shop
 from tests.integration.workers.escrow.lifecycle_support import change_terms, clock, engine, passes
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.harness import DAY_SECONDS as DAY
@@ -75,9 +75,13 @@ def test_down_payment_is_released_before_the_final_payment(shop, clock):
 
 @METHODS
 @pytest.mark.matrix(keep=3)
-@pytest.mark.parametrize("row", table("An exchange"), ids=lambda row: row[0])
-def test_exchange_pays_the_seller_for_the_replacements_price(shop, clock, row):
-    price, refund, further, seller_gets = map(minor, row)
+@pytest.mark.parametrize(
+    ("price", "refund", "further", "seller_gets"),
+    [(6_000, 0, 0, 5_400), (4_500, 1_500, 0, 4_050), (7_000, 0, 1_000, 6_300)],
+)
+def test_exchange_pays_the_seller_for_the_replacements_price(
+    shop, clock, *, price, refund, further, seller_gets
+):
     [opening] = shop.blocks("An exchange", "json")
     order = shop.buy({"order_id": opening["order_id"], "amount": 6_000})
     deliver(shop, order)

@@ -1,4 +1,4 @@
-"""The pre-order of docs/shops/change-an-order.md, on a clock that the test steps."""
+"""The pre-order of docs/shops/recipes.md, on a clock that the test steps."""
 
 from datetime import UTC, datetime
 

@@ -1,4 +1,4 @@
-"""The examples of docs/reference/card-losses.md. The cart is A 60.00 and B 40.00."""
+"""The rules of docs/reference/card-losses.md. The cart is A 60.00 and B 40.00."""
 
 from collections import Counter
 
@@ -94,8 +94,8 @@ PARTLY_LOST = [
     ("notify", "dp", "dispute lost", 2_000, None, 1),
     chargeback(6_000),
 ]
-# The steps of each row of the page's table, by its first cell.
-ROWS = {
+# What the shop has sent, and the provider has reported.
+HISTORIES = {
     "a dispute's notice that names nobody": [("notify", "dp", "dispute open", 4_000), chargeback(4_000)],
     "one that names B, and a later one that names nobody": [
         ("notify", "dp", "dispute open", 4_000, B),
@@ -130,14 +130,36 @@ ROWS = {
     "`dispute.opened` for A, resolved with 20.00": [COMPLAINT, ("resolve", {"a": 2_000}), chargeback(3_000)],
     "`dispute.opened` for A, resolved without refunds": [COMPLAINT, chargeback(4_000), ("resolve",)],
 }
+# The outcome of each history: what the provider has deducted, what A and B have, what waits for its seller,
+# and what the shop bears.
+OUTCOMES = {
+    "a dispute's notice that names nobody": (4_000, 6_000, 4_000, 4_000, 0),
+    "one that names B, and a later one that names nobody": (4_000, 6_000, 0, 0, 0),
+    "notices of a dispute of 60.00 that names A, and is lost with 20.00": (6_000, 4_000, 4_000, 4_000, 0),
+    "the same, once the provider has returned 40.00": (2_000, 4_000, 4_000, 0, 0),
+    "notices of a refund and a dispute, each of 60.00 for A": (12_000, 0, 4_000, 0, 6_000),
+    "a refund's notice of 40.00 for B, and a request of 60.00 for A that has no line yet": (
+        4_000,
+        0,
+        0,
+        0,
+        0,
+    ),
+    "an assignment of 60.00 to A": (0, 6_000, 4_000, 0, 0),
+    "an assignment of 20.00 to A": (6_000, 4_000, 4_000, 4_000, 0),
+    "a withdrawn assignment to A, and one of 40.00 to B": (4_000, 6_000, 0, 0, 0),
+    "`dispute.opened` for A": (6_000, 0, 4_000, 0, 0),
+    "`dispute.opened` for A, resolved with 20.00": (3_000, 4_000, 4_000, 1_000, 0),
+    "`dispute.opened` for A, resolved without refunds": (4_000, 6_000, 4_000, 4_000, 0),
+}
 
 
 @pytest.mark.matrix(keep=3)
-@pytest.mark.parametrize("row", table("Which sellers bear it", PAGE), ids=lambda row: row[0])
-def test_card_losses_are_divided_among_sellers_as_the_table_states(harness, row):
-    deducted, a_has, b_has, waits, shop_bears = map(minor, row[1:])
+@pytest.mark.parametrize("history", HISTORIES)
+def test_each_seller_bears_what_names_them_and_the_rest_waits(harness, history):
+    deducted, a_has, b_has, waits, shop_bears = OUTCOMES[history]
     cart = Cart(harness)
-    cart.play(ROWS[row[0]])
+    cart.play(HISTORIES[history])
     balances = cart.shop.balances()
     assert -balances["bank_cash"] == DEPOSIT + 10_000 - deducted
     assert cart.held() == cart.held_by_events() == [a_has, b_has]
@@ -147,17 +169,15 @@ def test_card_losses_are_divided_among_sellers_as_the_table_states(harness, row)
 
 LOST = ("notify", "dp", "dispute lost", 4_000)
 ANSWERS = {
-    "the case's notice again, with `shares` of 40.00 for B": (*LOST, B),
+    "the notification again, with `shares` of 40.00 for B": (*LOST, B),
     "`loss.assigned` with 40.00 for B": ("assign", "dp", B),
-    '`dispute.resolved` with the id of the case\'s freeze and `"refunds": []`: all share it': (
-        "end_freezes",
-    ),
-    "operators' `holdfast loss dismiss`: all share it": ("dismiss",),
+    '`dispute.resolved` with the freeze\'s id and `"refunds": []`': ("end_freezes",),
+    "operators' `holdfast loss dismiss`": ("dismiss",),
 }
 
 
 @pytest.mark.matrix(keep=2)
-@pytest.mark.parametrize("row", table("A loss that names nobody", PAGE), ids=lambda row: row[0])
+@pytest.mark.parametrize("row", table("Unassigned losses", PAGE), ids=lambda row: row[0])
 def test_each_documented_answer_ends_the_wait_of_an_unnamed_loss(harness, row):
     cart = Cart(harness)
     cart.play([LOST, chargeback(4_000)])

@@ -1,5 +1,9 @@
 """
-The steps of docs/reference/card-events.md, by which a shop passes on a case without notices.
+The steps of "Without notifications" in docs/reference/card-losses.md.
+
+Each seller gets a dispute of their own, because one's money may be released while another's is held. A won
+dispute is assigned, or its chargeback would keep the other sellers' money waiting until the reversal. An
+inquiry is not, because its assignment would take the deduction of an unrelated refund.
 
 Each case is about A's item in a cart of A 60.00 and B 40.00, and the commission is 10 %.
 """

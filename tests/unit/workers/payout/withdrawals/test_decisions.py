@@ -315,10 +315,7 @@ DAILY = Limits(per_day_minor=1000_00)
     ],
 )
 def test_scheduled_payout_is_reduced_only_if_it_exceeds_the_whole_daily_limit(run, left_today, paid):
-    """
-    A payout that would fit into an unused daily limit waits instead of being reduced.
-    The amounts are taken from "Withdrawal limits" in docs/shops/scheduled-payouts.md.
-    """
+    """A payout that would fit into an unused daily limit waits instead of being reduced."""
     assert plan_amount(run, [(DAILY, Usage(day_minor=1000_00 - left_today))]) == paid
 
 

@@ -1,20 +1,17 @@
-"""Each recipe of docs/shops/change-an-order.md, with the page's own JSON, reports and commands."""
+"""The recipes of docs/shops/recipes.md, with the page's own JSON, reports and commands."""
 
 import csv
-import json
-import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from banks.iso20022.profile import read_profile
 from holdfast.office.refunds.commands import SettleRefund
-from tests.integration.docs.recipe_support import METHODS, Shop, minor, table
+from tests.integration.docs.recipe_support import METHODS, Shop
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.cards import audit_findings, line, provider_settled
 from tests.workflow_support.events import fresh, order_paid
 from tests.workflow_support.iso_connector import PROFILE, Connector, publish
-from tests.workflow_support.system import CHECKOUT
 
 
 @pytest.fixture
@@ -33,6 +30,15 @@ def shop(make_harness, method):
     return Shop(make_harness(ScriptedBank(submit=[SETTLED])), method)
 
 
+# What the buyer gets back: the refund's amount and fee, and what the seller and the shop then keep.
+POSTAGE_REFUNDS = {
+    "the postage": (800, 800, 9_000, 1_000),
+    "the goods": (10_000, 1_000, 0, 800),
+    "half of the goods": (5_000, 500, 4_500, 1_300),
+    "everything": (10_800, 1_800, 0, 0),
+}
+
+
 def _refund_postage(shop, order, refund, *, is_released):
     order = shop.buy(order)
     if is_released:
@@ -45,11 +51,11 @@ def _refund_postage(shop, order, refund, *, is_released):
 @METHODS
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("is_released", [False, True])
-@pytest.mark.parametrize("row", table("Postage"), ids=lambda row: row[0])
-def test_postage_refunds_divide_as_the_table_states(shop, row, is_released):
-    amount, fee, seller_keeps, shop_keeps = map(minor, row[1:])
+@pytest.mark.parametrize("refunded", POSTAGE_REFUNDS)
+def test_refunds_fee_divides_postage_and_goods_between_seller_and_shop(shop, refunded, is_released):
+    amount, fee, seller_keeps, shop_keeps = POSTAGE_REFUNDS[refunded]
     order, refund = shop.blocks("Postage", "json")
-    if row[0] != "the postage":
+    if refunded != "the postage":
         refund["refunds"][0] |= {"amount": amount, "fee": fee}
     outcome = _refund_postage(shop, order, refund, is_released=is_released)
     assert outcome == (10_800 - amount, seller_keeps, shop_keeps)
@@ -60,6 +66,33 @@ def test_refund_of_postage_that_the_seller_earned_comes_from_the_seller(shop):
     order["splits"][0]["fee"] = 1_000
     refund["refunds"][0]["fee"] = 0
     assert _refund_postage(shop, order, refund, is_released=False) == (10_000, 9_000, 1_000)
+
+
+@pytest.mark.matrix(keep=3)
+@pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.parametrize(
+    ("amount", "fee", "seller_keeps", "label_collected"),
+    [
+        (0, None, 8_600, 400),
+        (5_000, None, 4_300, 200),
+        (5_000, 500, 4_100, 400),
+        (10_000, None, 0, 0),
+        (10_000, 1_000, 0, 0),
+    ],
+)
+def test_refund_reduces_a_sellers_charge_unless_its_fee_excludes_it(
+    shop, *, amount, fee, seller_keeps, label_collected, is_released
+):
+    order = shop.buy({"amount": 10_000, "splits": shop.blocks("Charge a seller", "json")})
+    if is_released:
+        shop.release(order)
+    if amount:
+        part = {"seller_id": "s-1", "amount": amount} | ({"fee": fee} if fee else {})
+        refund = {"refund_id": "r-1", "order_id": order["order_id"], "refunds": [part]}
+        shop.give_back(order, "refund.requested", refund)
+    shop.release(order)
+    commission = (10_000 - amount) // 10
+    assert shop.outcome() == (10_000 - amount, seller_keeps, commission + label_collected)
 
 
 OF_ANOTHER_SELLER = {"amount": 8_000, "splits": [{"seller_id": "s-2", "amount": 8_000}]}
@@ -124,8 +157,7 @@ def test_moving_a_card_payment_to_another_seller_needs_two_operators(shop, holdf
 
 
 def test_discount_within_the_commission_costs_the_seller_nothing(shop):
-    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs/shops/credit-a-seller.md").read_text())
-    order = shop.buy({"amount": 9_600, "splits": [json.loads(split)]})
+    order = shop.buy({"amount": 9_600, "splits": shop.blocks("A voucher", "json")})
     shop.release(order)
     assert shop.outcome() == (9_600, 9_000, 600)
     shop.refund(order, 9_600)
