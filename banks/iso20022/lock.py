@@ -13,6 +13,12 @@ from infra.startup import LockTaken
 _SILENT_AT_MOST = "3min"
 
 
+def try_lock_out_connectors(connection: Connection) -> bool:
+    """Keep connectors from starting until the transaction ends; return False if one is running."""
+    key = lock_key(connection, AdvisoryLock.BANK_CONNECTOR)
+    return bool(connection.scalar(text("SELECT pg_try_advisory_xact_lock(:key)"), {"key": key}))
+
+
 class ConnectorLock:
     """An advisory lock in a session of its own. Thread-safe."""
 

@@ -64,6 +64,18 @@ def claim_journal(connection: Connection, bank_id: str) -> str:
     return str(connection.execute(text("SELECT bank_id FROM connector.journal")).scalar_one())
 
 
+def release_journal(connection: Connection) -> str | None:
+    """Undo `claim_journal`; return the bank that owned the journal, if any."""
+    bank_id = connection.scalar(text("DELETE FROM connector.journal RETURNING bank_id"))
+    return None if bank_id is None else str(bank_id)
+
+
+def count_pending(connection: Connection) -> int:
+    """Count the payments that are neither settled nor rejected."""
+    query = text("SELECT count(*) FROM connector.transfers WHERE state = 'pending'")
+    return int(connection.execute(query).scalar_one())
+
+
 def find_epoch(connection: Connection) -> object:
     """Return a value that changes with a restart, a failover or a restore, which may all have lost rows."""
     query = text("""

@@ -15,6 +15,7 @@ CASH_ASSIGNED: Final = ActionKind("cash_assigned", SubjectKind.BANK, "cash assig
 QUIET_DAYS_CONFIRMED: Final = ActionKind(
     account_store.QUIET_DAYS_CONFIRMED, SubjectKind.BANK, "quiet days confirmed"
 )
+CONNECTOR_RETIRED: Final = ActionKind("connector_retired", SubjectKind.BANK, "connector retired")
 
 BANK_FILES_ADDED: Final = ActionKind(
     "bank_files_added", SubjectKind.BANK_FILE, "bank files added", unlisted=("preview",)
