@@ -1,6 +1,7 @@
 """A bank's profile: the file that configures its payment files and statements.
 
-Needs no XML and no database, so that `holdfast bank profile check` runs anywhere.
+Needs no XML and no database, so that `holdfast bank profile check` runs anywhere. The docstrings of the
+sections and their keys are the text of docs/reference/bank-profile.md: run `make contract` after a change.
 """
 
 import re
@@ -165,13 +166,18 @@ class Bank(_Part):
     """The bank's identity in Holdfast, and its calendar."""
 
     id: OwnerId
+    """The bank's id in Holdfast."""
     time_zone: Annotated[str, AfterValidator(_zone)]
-    # Closing days other than weekends: the TARGET calendar, or a list.
+    """The time zone of its days and times, such as `Europe/Berlin`."""
     holidays: Literal["TARGET"] | tuple[date, ...] = "TARGET"
-    # The key with which the connector signs its events.
+    """Closing days other than weekends: the TARGET calendar, or a list of dates."""
     signing_key: Path = Path("bank.key")
-    # Operators carry the files between the console and their online banking.
+    """The file of the key with which the connector signs its events."""
     by_hand: bool = False
+    """
+    Operators export payment files to their online banking, and add its statements. Excludes `[sftp]`,
+    `[pgp]`, `payments.write_at` and `payments.every_seconds`.
+    """
 
     def holidays_remaining(self, today: date) -> timedelta | None:
         """Return the time until the last listed holiday; None if there is no list that could run out."""
@@ -185,20 +191,29 @@ class Bank(_Part):
 
 
 class Account(_Part):
-    """One operating account at this bank, as registered in Holdfast."""
+    """
+    One of your accounts at this bank, in one currency. A profile has up to 1,000.
+
+    List an IBAN with several currencies once for each, and register each with `holdfast bank account add`.
+    The first keeps the IBAN as its name and the others are `IBAN/CURRENCY`, so add new ones last.
+    """
 
     id: Annotated[ExternalId, AfterValidator(check_iban)]
+    """The IBAN or account number, as registered in Holdfast."""
     currency: CurrencyCode
+    """The ISO 4217 code."""
     holder: Name
+    """The holder's name, written as `Dbtr`."""
     bic: Annotated[str, Field(pattern=_BIC)] | None = None
-    # The bank's national code, such as a sort code or routing number.
+    """The BIC in `DbtrAgt`; Swiss banks require it."""
     bank_code: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,34}$")] | None = None
-    # The bank's country, if neither an IBAN nor a BIC shows it.
+    """The bank's national code in `DbtrAgt`, such as a sort code or routing number."""
     country: Annotated[str, AfterValidator(_country)] | None = None
-    # Overrides `statements.book_by` for this account.
+    """The bank's country, which `bank_code` needs unless the account has an IBAN or a BIC."""
     book_by: BookBy | None = None
-    # The content of field :25: in MT940, where it is neither the id nor a part of the IBAN.
+    """Overrides `statements.book_by` for this account."""
     mt940_id: ExternalId | None = None
+    """MT940's field `:25:`, unless that is `id`, or the bank code and account number of a German IBAN."""
 
     @property
     def bank_country(self) -> str:
@@ -224,54 +239,92 @@ class Account(_Part):
 
 
 class Payments(_Part):
-    """The profile's settings for how and when payment files are written."""
+    """How and when payment files are written."""
 
     version: Literal["pain.001.001.09", "pain.001.001.03"] = "pain.001.001.09"
+    """The file format; the other one is `"pain.001.001.03"`."""
     initiating_party: Name
-    # The customer id that some banks assign.
+    """Your name in `InitgPty`."""
     customer_id: Annotated[OneLine, Len(1, 35)] | None = None
-    # The id's scheme (an ISO code such as BANK, or the bank's own name) and issuer.
+    """The id that the bank gave you, written as `InitgPty/Id/OrgId/Othr/Id`."""
     customer_id_scheme: Annotated[OneLine, Len(1, 35)] | None = None
+    """That id's `SchmeNm`: `Cd` for an ISO code such as `BANK`, otherwise `Prtry`."""
     customer_id_issuer: Annotated[OneLine, Len(1, 35)] | None = None
-    # Whether the id is written under `Dbtr` as well as under `InitgPty`.
+    """That id's `Issr`."""
     customer_id_in_debtor: bool = False
-    # Payments are batched until these times of a business day, or until the batch is full.
+    """Also write the id under `Dbtr`."""
     write_at: Annotated[tuple[TimeOfDay, ...], Len(1, 24)] = (time(14),)
+    """The times of a business day at which files are written."""
     at_most: Annotated[PositiveInt, Field(le=100_000)] = 10_000
-    # Alternative to the times above: a fixed interval in seconds, on every day.
+    """
+    The most payments in a file, up to 100,000. A full file is written at once, except with `bank.by_hand`;
+    there, set it to your online banking's limit.
+    """
     every_seconds: PositiveInt | None = None
+    """Write at this interval on every day, instead of at `write_at`."""
     cut_off: TimeOfDay = time(15)
-    # Business days from the bank's receipt of a file of `service_level` to its execution: 2 for Bacs.
+    """From this time on, a file is for the next business day."""
     lead_days: Annotated[NonNegativeInt, Field(le=10, strict=True)] = 0
-    # By default only a file outside SEPA asks for one debit, and none with `bank.by_hand`: see `Profile`.
+    """
+    Business days added to `ReqdExctnDt` in the files of `service_level`, up to 10. Bacs needs 2: Monday's
+    file pays on Wednesday.
+    """
     batch_booking: bool | None = None
+    """
+    Ask for one debit per file (`BtchBookg`); never for instant payments. The default is `false` for SEPA,
+    for euros without a service level and with `bank.by_hand`: single debits reveal an edited account or an
+    omitted payment, though some banks charge for each. It is `true` for other schemes, which shorten a
+    payment's id.
+    """
     instant: bool = False
-    # Any other level than SEPA applies to every payment.
+    """Send payments as SEPA Instant (`INST`); excludes `lead_days` and `local_instrument`."""
     service_level: Annotated[str, Field(pattern=r"^[A-Z]{4}$")] | None = "SEPA"
-    # For the files of `service_level`: an ISO code such as CCD, or the bank's own name.
+    """The scheme's four-letter code. Any other than `SEPA` applies to every payment."""
     local_instrument: Annotated[OneLine, Len(1, 35)] | None = None
+    """`LclInstrm/Cd` in the files of `service_level`, such as `CCD`."""
     local_instrument_is_proprietary: bool = False
-    # Whether payments that SEPA can't carry are written, in files of their own, and with which level.
+    """Write `local_instrument` as `Prtry` instead."""
     non_sepa: bool = True
+    """Write the payments that SEPA cannot carry, in files of their own."""
     non_sepa_service_level: Annotated[str, Field(pattern=r"^[A-Z]{4}$"), AfterValidator(_not_sepa)] = "NURG"
-    # The account holder's address.
+    """The service level of those files. They have shared charges, and are never instant."""
     address: PostalAddress | None = None
-    # Turn off for a bank that adds missing addresses itself, or needs none.
+    """
+    Your address, with the fields of a seller's, such as `{ town = "Berlin", country = "DE" }`. A file with
+    only SEPA payments within the EEA omits it.
+    """
     require_addresses: bool = True
-    # Turn on for a scheme that needs the payee's town and country at home too: Fedwire, CHAPS, Swiss SIC.
+    """
+    Refuse a payment abroad that lacks a needed address (`BE04`, `BE07`). Turn it off for a bank that adds
+    addresses itself, or needs none.
+    """
     require_domestic_addresses: bool = False
-    # The character set: the one that all SEPA banks accept, or any.
+    """
+    Require the payee's town and country at home too, as Fedwire, CHAPS and Swiss clearing do. Accounts
+    without them must then be enrolled again.
+    """
     characters: Literal["sepa", "any"] = "sepa"
-    # In the SEPA set, ä becomes "ae" or "a". The default is the spelling of profiles that predate this key.
+    """
+    Transliterate into the SEPA character set, so that `Иван` becomes `Ivan`. With `"any"`, names are
+    written as enrolled, in payments abroad too. Domestic payments in China, Taiwan, Japan, South Korea,
+    Russia, Belarus, Kazakhstan and Ukraine usually need that.
+    """
     umlauts: Literal["german", "plain"] = "german"
-    # Whether the SEPA set gets a guessed reading of a name in a script such as Chinese, Japanese or Arabic.
-    # Otherwise that payment is refused, and its money stays with its owner.
+    """
+    `Mäkelä` becomes `Maekelae`, which Verification of Payee may not recognise abroad. With `"plain"` it
+    becomes `Makela`.
+    """
     guess_readings: bool = False
+    """
+    Guess the Latin spelling of Chinese, Japanese or Arabic names: `曾乐` becomes `CengLe`, though it may be
+    Zeng Yue. Otherwise such a payout is refused, and a refund names its payee `NOTPROVIDED`.
+    """
     text: Annotated[OneLine, Len(1, 100)] = "Payout"
-    # Whether accounts without an IBAN can be paid, by the number of a bank and of an account.
+    """A payout's remittance text, up to 100 characters."""
     plain_accounts: bool = False
-    # After this many days, payees' names and accounts are removed from the files in `kept`.
+    """Also pay accounts without an IBAN, by bank code and account number."""
     keep_payees_days: RetentionDays | None = None
+    """Erase payees' names and accounts from the sent-file archive after so many days, at least 30."""
 
     @model_validator(mode="after")
     def _check_consistency(self) -> Self:
@@ -289,60 +342,108 @@ class Payments(_Part):
 
 
 class Statements(_Part):
-    """The profile's settings for statements: which format to book entries from, and how to read them."""
+    """Which format entries are booked from, and how they are read."""
 
-    # Entries are published from this message kind only.
     book_by: BookBy = "camt.053"
+    """The only [format](bank-files.md#statements) from which entries are booked."""
     every_business_day: bool = True
-    # Patterns of the operator's payment references, such as "ACME-[0-9]{6}".
+    """The bank sends a statement for a business day without entries too."""
     references: Annotated[tuple[Annotated[str, AfterValidator(_expression)], ...], Len(0, 32)] = ()
-    # Read `ACME 100001` as `ACME-100001`. Off by default, because an order may be registered with the space.
+    """
+    Up to 32 patterns of [payment references](../operate/banks.md#payment-references), in capital letters
+    without spaces. A match is spelled like its pattern, so list each spelling that shops use: orders such
+    as `ACME 100001` need `ACME[0-9]{6}`. A pattern that allows a separator anywhere, such as `[A-Z0-9-]+`,
+    matches only exactly.
+    """
     ignore_separators: bool = False
-    # The bank's proprietary codes for charges and interest.
+    """Read `ACME 100001` as `ACME-100001`. It is off because an order may be registered with the space."""
     charge_codes: tuple[str, ...] = ()
+    """
+    The bank's own codes for charges, of an entry or of its transaction. For MT940, give the type, or the
+    type and the German code: `"NMSC+805"`.
+    """
     interest_codes: tuple[str, ...] = ()
-    # The encoding of MT940 files, such as cp1250. The default is UTF-8, and Windows-1252 for other bytes.
+    """The bank's own codes for interest, in the same form."""
     mt940_encoding: Annotated[str, AfterValidator(_encoding)] | None = None
-    # After these many days, settled entries lose their payer's name and account, and their text.
+    """
+    The encoding of MT940 files, such as `cp1250`. A file in any other is then refused, unless it begins
+    with UTF-8's byte order mark. By default each line is read as UTF-8, or else as Windows-1252. UTF-16 is
+    refused.
+    """
     keep_payers_days: PositiveInt = 400
+    """Erase the payer's name and account from settled entries after so many days."""
     keep_texts_days: RetentionDays | None = None
+    """Erase their text after so many days, at least 30."""
 
 
 class Folders(_Part):
-    """The connector's folders; relative paths start at the profile's folder."""
+    """The connector's folders."""
 
     out: Path = Path("out")
+    """Payment files for the bank, unless there is `[sftp]`."""
     incoming: Annotated[Path, Field(alias="in")] = Path("in")
+    """The bank's files and providers' reports."""
     done: Path = Path("done")
+    """Files that have been read."""
     refused: Path = Path("refused")
-    # Permanent archive of payment files: keep it on a different disk from the database, and back it up.
+    """Files that could not be read, each with its reason."""
     kept: Path = Path("kept")
-    # A program and its arguments that copy the file {path} of `kept` to {name} on another machine, replacing
-    # any earlier version. No upload starts before it has succeeded.
+    """
+    The sent-file archive, which [prevents double payments](../operate/connector.md#back-up-the-connector).
+    """
     copy_command: Annotated[tuple[str, ...], AfterValidator(_copy_command)] | None = None
+    """
+    A program and its arguments that [copy](../operate/connector.md#copy-kept-off-the-machine) the file
+    `{path}` of `kept` to `{name}` on another machine. Uploads wait for it.
+    """
     name: Annotated[str, AfterValidator(_file_name)] = "{message_id}.xml"
-    # A file that was changed so recently may still be being written.
+    """
+    A payment file's name. It needs `{message_id}`, and may have `{account}`, `{day}` and `{service_level}`.
+    """
     settle_seconds: NonNegativeInt = 5
-    # After this many days, files in `done` are deleted. It must be longer than database backups are kept.
+    """An incoming file is read once it has not changed for so long."""
     keep_done_days: RetentionDays | None = None
+    """Delete files in `done` after so many days: at least 30, and longer than you keep database backups."""
 
 
 class Sftp(_Part):
-    """The connection settings of the bank's SFTP server, used instead of local folders."""
+    """
+    The bank's SFTP server, if the connector exchanges files with it directly.
+
+    After refused logins the connector waits 5 minutes, then 2, 6 and 24 hours, so that the bank does not lock
+    the account. A restart tries at once.
+    """
 
     host: Annotated[str, Len(1, 253)]
+    """The bank's server."""
     port: Annotated[PositiveInt, Field(le=65535)] = 22
+    """Its port."""
     user: Annotated[str, Len(1, 128)]
-    # The server's host key, as in `known_hosts`: "ssh-ed25519 AAAA…".
+    """Your login."""
     host_key: Annotated[str, Field(pattern=r"^[a-z0-9@.-]+ [A-Za-z0-9+/=]+$")]
+    """The server's public key, as `"ssh-ed25519 AAAA…"`; no other is accepted."""
     key_file: Path | None = None
+    """Your private key; this or `password_file` is required."""
     passphrase_file: Path | None = None
+    """The file with that key's passphrase."""
     password_file: Path | None = None
+    """The file with your password."""
     out: str = "out"
+    """The server's folder for payment files."""
     incoming: Annotated[str, Field(alias="in")] = "in"
+    """The server's folder with the bank's files."""
     every_seconds: PositiveInt = 60
-    # Upload under a temporary name and rename, or once under the final name.
+    """
+    How often that folder is listed. A file is downloaded once two listings show it unchanged, and then
+    deleted on the server if that is allowed. It is read in order, one request at a time, so a server that
+    streams a file or serves it only once works too.
+    """
     submit: Literal["rename", "direct"] = "rename"
+    """
+    Upload as `.MESSAGE-ID.xml.part` and rename, so that an interrupted upload usually continues. Choose
+    `"direct"` if the server collects every closed upload, discards unknown names or forbids renaming. An
+    interrupted upload then has an [unknown outcome](bank-files.md#upload-stages).
+    """
 
     @model_validator(mode="after")
     def _has_a_credential(self) -> Self:
@@ -352,19 +453,25 @@ class Sftp(_Part):
 
 
 class Pgp(_Part):
-    """The OpenPGP keys with which files to and from the bank are signed and encrypted."""
+    """The OpenPGP keys, if files to and from the bank are signed and encrypted."""
 
-    # Our private keys. Any of them decrypts, and the one with this fingerprint signs.
     key_file: Path
+    """Your private keys; any of them decrypts. During a change of keys, keep the old and the new."""
     fingerprint: Fingerprint
+    """The primary key that signs, as `gpg --show-keys FILE` prints it."""
     passphrase_file: Path | None = None
-    # The bank's public keys. Payment files are encrypted to the one with this fingerprint.
+    """The file with their passphrase."""
     bank_key_file: Path
+    """The bank's public keys; during a change, the old and the new."""
     bank_fingerprint: Fingerprint
-    # The keys that may sign the bank's files: by default the same one, and none if the bank does not sign.
+    """The bank's primary key, to which payment files are encrypted."""
     bank_signers: tuple[Fingerprint, ...] | None = None
-    # Whether payment files are ASCII text instead of binary.
+    """
+    The keys that may sign the bank's files: `bank_fingerprint` unless set, and `[]` if the bank does not
+    sign. Any other file is refused, except a card provider's report. Detached signatures are not read.
+    """
     armor: bool = False
+    """Write payment files as ASCII instead of binary."""
 
     @property
     def signers(self) -> tuple[str, ...]:
@@ -378,15 +485,18 @@ class Pgp(_Part):
 
 
 class Interface(_Part):
-    """Where the payout worker reaches the connector, if that is another machine."""
+    """Where a payout worker on another machine reaches the connector, at `HOLDFAST_BANK_URL`'s port."""
 
     listen: str = "127.0.0.1"
+    """The address on which the connector listens."""
     certificate: Path | None = None
+    """The file of its TLS certificate."""
     certificate_key: Path | None = None
+    """The file of that certificate's private key."""
 
 
 class Profile(_Part):
-    """A complete bank profile."""
+    """A complete bank profile. Its own keys stand above the first section."""
 
     bank: Bank
     accounts: Annotated[tuple[Account, ...], Len(1, 1000)]
@@ -396,8 +506,8 @@ class Profile(_Part):
     sftp: Sftp | None = None
     pgp: Pgp | None = None
     interface: Interface = Interface()
-    # For testing: also read statements of accounts that the profile does not list.
     any_account: bool = False
+    """For tests: also read the statements of accounts that are not listed."""
 
     @model_validator(mode="after")
     def _check_consistency(self) -> Self:

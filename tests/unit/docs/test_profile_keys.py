@@ -1,16 +1,32 @@
-"""The reference of the bank profile has every key, with its default."""
+"""The reference of the bank profile is generated from its models, and has every key with its default."""
 
 import re
 import tomllib
 from pathlib import Path
 
 import pytest
-from pydantic import TypeAdapter
+from pydantic import BaseModel, TypeAdapter
 
 from banks.iso20022 import profile
+from tools import profile_page
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/bank-profile.md").read_text()
+PAGE = profile_page.PAGE.read_text()
 SECTIONS = dict(re.findall(r"## `\[+(\w+)\]+`\n(.*?)(?=\n#|\Z)", PAGE, re.DOTALL))
+
+
+class Undescribed(BaseModel):
+    """A section with a key that has no docstring."""
+
+    colour: str = "red"
+
+
+def test_reference_is_up_to_date():
+    assert profile_page.with_keys(PAGE) == PAGE, "run `make contract` and commit what it writes"
+
+
+def test_key_without_a_docstring_is_refused():
+    with pytest.raises(ValueError, match="Undescribed: add a docstring below colour"):
+        profile_page.describe_keys("`[paint]`", Undescribed, Undescribed.model_fields)
 
 
 def test_reference_covers_every_section_of_the_bank_profile():
