@@ -1,8 +1,19 @@
 """
 The audit of the ledger and its safeguards.
 
-Beyond what docs/operate/audit.md lists, the database owner can do these unnoticed:
+The audit only detects changes. The database owner can do these unnoticed:
 
+- Forge the evidence too. An operator action, a proposal or a log entry is not signed by its author, so one in
+  an operator's name, or in that of `holdfast migrate`, passes.
+- Change a row and change it back between two audits with triggers disabled, if no command touches it.
+- Remove new evidence before the relay chains it, or before its signed head is exported.
+- Anything that was done before the log began: in an upgraded database, the rows of that time are the
+  baseline. While a release took operators' names on trust, a row could also be added and changed with SQL.
+- Remove the passkey of a seller whose reset is open or has lapsed. Only an audit with the encryption key
+  finds a swapped passkey; workers accept no signature of such a passkey.
+- Move a card loss among the sellers whom the order's refunds and disputes name, or forge the decision that
+  all share it. The audit checks the sums, and that no seller of a cart bears more than names them or was
+  decided. Of a loss that was divided before 0.14, it checks only the sums.
 - Imitate a worker, with triggers enabled. These changes are logged but need no action: pausing payouts,
   recording and replaying a data loss, ending a replayed one, the time of a password change, a proposal's
   state other than `approved`, and filling an empty column of a seller's destination. An invented seller or
@@ -15,7 +26,7 @@ Beyond what docs/operate/audit.md lists, the database owner can do these unnotic
 - Change the funding policy stored on an open hold, or delete a withdrawal whose password is not checked yet.
   The audit reports the first once the hold is released without a credit, and the second after 15 minutes.
 
-These tables are covered only in part:
+These tables are covered only in part, or not at all:
 
 - `inbox`, `signed_messages`: compared with each other and with the senders' signatures; a message that had no
   effect can be deleted from both.
@@ -45,4 +56,9 @@ These tables are covered only in part:
 - `proven_marks`: not checked; an added row can change when an audit seems to have last passed.
 - `pause_causes`: not checked; deleting a row can keep open a proposal that a second pause has closed.
 - `outbox`: every recent event must have passed through it; commands are not checked.
+- `outages`, `api_check`, `platform_losses`, `reset_requests`, `recorded_messages`, `quarantine_overflow`,
+  `replays`, `high_water_marks`, `sweep_marks`, `asked_again`, `full_queues`, `set_aside_events`,
+  `question_allowances`, `trace_contexts`, `pending_events`, `pending_messages`, `deferred_commands`,
+  `queue_progress`, `queue_backlogs`, `probe_reports`, `consumer_leases`, `audit_failures`, `webhook_states`,
+  `webhook_deliveries`, `webhook_processes`, `needed_deposits`, and the bank connector's schema: not audited.
 """

@@ -1,7 +1,7 @@
 """
 What each of Stripe's reporting categories and Adyen's journal types is booked as.
 
-The table in docs/reference/provider-reports.md has the same content. A name that is not listed is `other`.
+docs/reference/bank-files.md lists all but those of the kind `other`. A name that is not listed is one too.
 """
 
 from typing import Final

@@ -32,7 +32,7 @@ def check_references() -> Iterator[Diagnosis]:
             f"a transfer in pounds carries {_MAX_CHARACTERS} characters of a reference, and a cut one funds"
             f" no order: {name_some(too_long)}",
             f"have these shops send their own `bank_reference` of at most {_MAX_CHARACTERS} characters with"
-            " each order in GBP (docs/operate/payment-references.md)",
+            " each order in GBP (docs/operate/banks.md#references-for-pounds)",
         )
 
 

@@ -2,7 +2,7 @@
 The console behind a real oauth2-proxy: `make test-oauth2-proxy`. The file's name keeps it out of other runs.
 
 Needs oauth2-proxy on the PATH; conda-forge has it. Its configuration and the console's settings are those of
-docs/operate/serve-console.md, with local addresses. The identity provider is a stand-in on loopback.
+docs/operate/security.md, with local addresses. The identity provider is a stand-in on loopback.
 """
 
 import json
@@ -28,7 +28,7 @@ from tests.integration.holdfast.console.certificates import a_certificate
 from tests.integration.holdfast.console.office import Browser, open_office, text_of
 from tests.workflow_support.child_processes import wait_until
 
-GUIDE = (Path(__file__).parents[2] / "docs/operate/serve-console.md").read_text(encoding="utf-8")
+GUIDE = (Path(__file__).parents[2] / "docs/operate/security.md").read_text(encoding="utf-8")
 KEY = RSAKey.generate_key(2048, auto_kid=True)
 
 

@@ -216,7 +216,7 @@ def rehearse_beside_a_waiting_payment(site, operators, key):
 def switch_to_a_client(site):
     shell = site.world.shell
     shell.values[f"nano {PROFILE}"] = USE_A_CLIENT
-    shell.open_page(read_commands("bank-client.md", "Switch from banking by hand"))
+    shell.open_page(read_commands("connector.md", "Switch from banking by hand"))
     shell.type_the_rest()
     payment = site.world.wait_for_payment()
     assert payment.payee_account == steps.SECOND_ACCOUNT

@@ -34,7 +34,7 @@ def test_a_third_operator_approves_and_a_removed_one_keeps_no_access(tmp_path):
 
 
 def add_cleo(shell):
-    shell.open_page(read_commands("run-one-machine.md", "Add an operator"))
+    shell.open_page(read_commands("one-machine.md", "Add an operator"))
     shell.type_through(r"\password", given=f"{_CLEOS_PASSWORD}\n" * 2)
     shell.type_the_rest()
     shell.machine.run(f"psql postgresql://cleo:{_CLEOS_PASSWORD}@127.0.0.1/holdfast -c 'SELECT 1'")
@@ -48,7 +48,7 @@ def remove_ben(shell, key):
     machine.run("systemctl start holdfast-backup-files; systemctl start holdfast-backup-files")
     assert list_archived_keys(machine, key) == ["ada", "ben", "cleo"]
 
-    shell.open_page(read_commands("run-one-machine.md", "Remove an operator"))
+    shell.open_page(read_commands("one-machine.md", "Remove an operator"))
     shell.type_the_rest()
 
     machine.wait_for("! systemctl is-active bens-shell bens-console")

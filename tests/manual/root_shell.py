@@ -157,9 +157,15 @@ def _log_in_if_marked(command):
     return f"as-operator {marked[2].lower()} {marked[1]}" if marked else command
 
 
+def _read_going_live():
+    """Return the commands of the page for one machine, up to its sections for a machine that runs."""
+    going_live, _running = read_page("one-machine.md").split("\n## Run the machine\n")
+    return _find_commands(going_live)
+
+
 def read_set_up():
     """Return the page's commands, without the bookings that need a statement, which `World` types."""
-    commands = read_commands("one-machine.md")
+    commands = _read_going_live()
     for phrase in ("book funding", "shop deposit"):
         start = _find_booking(commands, phrase)
         del commands[start : start + 3]
@@ -175,7 +181,7 @@ def read_terms():
 
 def read_booking(phrase):
     """Return the page's commands that list a bank entry, propose to book it, and approve that."""
-    commands = read_commands("one-machine.md")
+    commands = _read_going_live()
     start = _find_booking(commands, phrase)
     return commands[start : start + 3]
 

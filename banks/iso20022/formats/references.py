@@ -3,6 +3,10 @@ Extracts the payment reference from a payer's remittance information.
 
 Banks wrap the text anywhere, move its spaces and add tags. Holdfast compares references ignoring spaces and
 case. Guessing between two candidates could fund somebody else's order.
+
+A reversal that has a payer's words and none of its credit's ids reverses the only credit with that text and
+amount. If there are several, or the amount differs, it waits in suspense and holds no order. So does a
+reversal that repeats neither the credit's ids nor its text.
 """
 
 import re

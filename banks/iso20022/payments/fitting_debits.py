@@ -3,6 +3,10 @@ Debits that name none of our payments, and the files that they fit: by amount, o
 
 A fit proves nothing: yesterday's file of 100.00 may have been uploaded again instead of today's. It only
 keeps those payments from being paid again, and makes the day's close wait for operators' decision.
+
+A debit fits a file on its account if it equals the file's total, the total of its unpaid payments, or one
+payment. It also fits the file that it names if it is smaller than that file's pending payments, because the
+signer has probably left some out. From the approval of its assignment on, it can be booked as nothing else.
 """
 
 from collections import defaultdict

@@ -7,6 +7,11 @@ the connector after its debit, as when its shop resends the withdrawal.
 
 Each id pauses payouts once. While they are paused for another reason, or stopped by a data loss, it waits for
 its turn: operators who end that stop have not seen it.
+
+An id that the bank's list has explained by then pauses nothing. Only the id fields count: the end-to-end id,
+the message and payment information ids, and the entry's reference. Direct debits, reversals and returns do
+not, because others choose their ids. An id is watched for 90 days. A payment is not held if it is sent again
+before its debit is read, or if its debit has none of our ids.
 """
 
 from collections.abc import Collection

@@ -8,6 +8,16 @@ Two equal entries in two files are two bookings only if the files prove it. The 
 
 Every entry has a position in its run, so a run's count is exact. Runs that are days apart add up; of the
 others the largest count is taken. That is never too many. If it may be too few, the entry is in doubt.
+
+If one file goes from 100.00 to 125.00 with a credit of 25.00, the same credit in a second file is:
+
+- another booking if that file goes from 125.00 to 150.00, or has the next number;
+- the same booking if it goes from 100.00 to 165.00, in whatever order and with whatever page breaks;
+- the same booking, with a warning, if it goes from 165.00 to 190.00: a statement is missing, or the bank has
+  shifted its balances.
+
+Files can overlap only if their periods do. A camt statement without `FrToDt` may overlap others from its
+earliest entry to the date of its closing balance.
 """
 
 from collections import Counter, defaultdict

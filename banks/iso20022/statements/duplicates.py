@@ -4,6 +4,8 @@ Pure rules that recognise an entry which was booked before, in whatever file it 
 An entry's id derives from its content, so an unchanged entry is found by id. An entry that comes again with
 more or less detail has another id, and is compared with those of the statements that may overlap its own.
 Entries without a bank id are counted first (`counting.py`), since equal ones may be separate bookings.
+
+A statement that continues another's balance has its own entries, even under a reference that the bank reuses.
 """
 
 import hashlib

@@ -3,6 +3,9 @@ Remembers from which format each account was booked, whenever `book_by` changes.
 
 Monday is booked from camt.053, and then an MT940 export of Monday to Wednesday adds two days. After a
 restore, Monday must come from its camt.053 again: under MT940's ids its entries would be booked twice.
+
+So each file is read again under the `book_by` of its first reading. After a change to or from MT940, whole
+days are compared by amount. Any other statement is skipped if its days are booked, and refused if some are.
 """
 
 from pathlib import Path

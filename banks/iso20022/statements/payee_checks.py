@@ -1,4 +1,9 @@
-"""Compares the account that a payment's debit names with the one in its payment file."""
+"""
+Compares the account that a payment's debit names with the one in its payment file.
+
+This includes a camt.054 that follows the statement. Another account raises a to-do item, and pauses payouts
+if both are valid IBANs. No account, or the same one masked or in its domestic form, does neither.
+"""
 
 import json
 from collections import defaultdict

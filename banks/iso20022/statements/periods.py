@@ -3,6 +3,11 @@ Pure rules that divide a statement's period where it overlaps statements that ar
 
 Stored statements never change. So an export of 7 to 23 December that follows those of its first and last week
 is stored as a statement of the days between, with the balances of those days.
+
+Its id is then the range, such as `20261212..20261220`. Days without entries are stored in the same way, so an
+export covers its quiet days even if it has nothing new. New entries of a covered day become further
+statements of that day, one for each gap between its stored ones. An export that has pages, lacks a balance or
+does not add up is not divided.
 """
 
 from bisect import bisect_left

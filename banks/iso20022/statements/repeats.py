@@ -3,6 +3,20 @@ Pure rules that tell whether an entry with a new bank id may repeat a booked one
 
 A whole day of 25.00, 40.00 and 10.00 is booked, and its middle part comes again under new ids. Nothing shows
 that this 40.00 is a second one, so the file is refused. Amounts are minor units, and times are the bank's.
+
+Parts of days, pages, camt.054 and statements without balances are checked like this. With 25.00 and 40.00
+booked, from 100.00 to 165.00, a new 40.00 is:
+
+- booked if its statement begins when the booked one has ended, or if its balances continue the booked ones or
+  fill a gap, such as 165.00 to 205.00;
+- booked if it is on another page of the same statement, or the numbers show that a statement between them is
+  missing, unless it has the booked entry's own balances;
+- refused if it has other balances, such as 125.00 to 165.00;
+- if either file has no balances, or a balance recurs: booked if its payer, text, end-to-end id, time or value
+  date differs, and refused if only the bank's ids do.
+
+A part that operators add is also refused if it has new entries, lacks booked ones of its days, and its
+balances do not follow from the stored ones.
 """
 
 from collections import defaultdict

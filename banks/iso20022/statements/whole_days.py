@@ -6,6 +6,11 @@ booked, a whole day with 25.00, -25.00 and 40.00 books only the 40.00. The compa
 spans all that is booked: one of several statements of a day may have equal amounts by chance.
 
 Amounts are signed minor units, and times are the bank's.
+
+A day counts as whole if the statement's period surrounds it, or if its balances span all that is booked for
+it, so a camt.052 that grows during the day is compared too. A statement that opens with the booked closing
+balance is a further part of the day if its start time or the next number says so. An entry that the bank has
+dated before the statement's period is compared with the period's first day.
 """
 
 from collections import Counter, defaultdict

@@ -80,7 +80,12 @@ CaForOption = Annotated[
     typer.Option(
         "--ca-for",
         rich_help_panel=_SERVERS,
-        help="Use --ca-file only for this server; repeatable. Default: as in the first run, else for all.",
+        help=(
+            "Use --ca-file, which replaces the system's authorities, only for this server; repeatable."
+            " Default: as in the first run, else for all. A database that is left out needs"
+            " ?sslmode=verify-full&sslrootcert=FILE in its URL, with a file that every process has, such as"
+            " /etc/ssl/certs/ca-certificates.crt."
+        ),
     ),
 ]
 PlainPasswordsOption = Annotated[
@@ -201,6 +206,10 @@ def init(
 
     Needs administrators' URLs in HOLDFAST_DATABASE_URL and HOLDFAST_BROKER_MANAGEMENT_URL, and stores
     neither. Run it again after an interruption or an upgrade: it only adds, and never replaces a secret.
+
+    It keeps your edits to the files. So to take over an installation that was set up by hand, first write its
+    variables into set-up.env and each process's file. If a password is lost, set a new one on the server, and
+    write the URL with it into that process's file.
     """
     request = InstallRequest(
         folder=out,
@@ -373,7 +382,8 @@ def write_deployment_files(
             help=(
                 "The folder that `init` wrote, for the installation's name, its virtual host, and the systemd"
                 " units' TLS files and bank folders. The units then start the environment that runs this"
-                " command."
+                " command, unless it is under /home, /root or a temporary folder; otherwise they start"
+                " /opt/holdfast/venv."
             ),
         ),
     ] = None,

@@ -30,7 +30,7 @@ def supported() -> dict[str, str]:
 
 
 def test_pg_hba_example_lists_scheduled_job_logins_before_the_operator_role_rule() -> None:
-    users = re.findall(r"^hostssl +all +(\S+)", text_of("docs/operate/serve-console.md"), flags=re.MULTILINE)
+    users = re.findall(r"^hostssl +all +(\S+)", text_of("docs/operate/security.md"), flags=re.MULTILINE)
     jobs = {login_name("holdfast", "public", job.login) for job in JOBS if job.login.role == "operator"}
     assert set(users[: users.index("+holdfast_operator")]) == jobs
 

@@ -209,11 +209,10 @@ def test_each_trigger_logs_the_key_and_columns_that_the_audit_compares(history: 
 def test_every_table_has_a_corruption_test_or_is_documented_as_unaudited() -> None:
     """
     A new table must be added to `SAFEGUARDS` or `_MONEY_ROWS`, or be listed in
-    docs/operate/audit.md under "What the audit does not see".
+    the docstring of `accounting/audit/__init__.py`.
     """
-    page = (Path(__file__).parents[4] / "docs/operate/audit.md").read_text()
-    section = page.partition("## What the audit does not see")[2].partition("\n## ")[0]
+    docstring = (Path(__file__).parents[4] / "accounting/audit/__init__.py").read_text()
     # Each item is "- `table`, `table`: what covers them"; a name in the explanation does not count.
-    items = section.partition("The remaining tables")[2].split("\n- ")[1:]
+    items = docstring.partition("These tables are covered only in part")[2].split("\n- ")[1:]
     listed = [name for item in items for name in re.findall(r"`(\w+)`", item.partition(": ")[0])]
     assert sorted(listed) == sorted(metadata.tables.keys() - SAFEGUARDS.keys() - _MONEY_ROWS.keys())

@@ -193,14 +193,16 @@ def test_currency_conversion_sends_a_payment_to_manual_review_but_not_a_chargeba
 
 
 def documented(column):
-    """Return the (name, kind, sign) of each type in a column of the docs' table."""
-    table = Path("docs/reference/provider-reports.md").read_text().split("## Row types")[1].split("\n## ")[0]
+    """Return the (name, kind, sign) of each type in a column of the docs' table, and of the other types."""
+    table = Path("docs/reference/bank-files.md").read_text().split("## Row types")[1].split("\n## ")[0]
     rows = [row.split("|")[1:] for row in table.splitlines() if row.startswith("| `")]
-    return [
+    listed = [
         (name, row[0].strip(" `"), 1 if "above" in row[1] else -1)
         for row in rows
         for name in re.findall(r"`(\w+)`", row[column])
     ]
+    types = {2: STRIPE_CATEGORIES, 3: ADYEN_TYPES}[column]
+    return listed + [(name, "other", -1) for name in types[LineKind.OTHER]]
 
 
 @pytest.mark.parametrize(("column", "types"), [(2, STRIPE_CATEGORIES), (3, ADYEN_TYPES)])
@@ -247,9 +249,7 @@ def test_wrong_export_type_is_refused_with_the_one_to_choose(read, header, expor
 
 
 def test_the_docs_example_is_a_report_whose_ids_survive_a_spreadsheet(read):
-    example = (
-        Path("docs/reference/provider-reports.md").read_text().split("```csv\nprovider,")[1].split("```")[0]
-    )
+    example = Path("docs/reference/bank-files.md").read_text().split("```csv\nprovider,")[1].split("```")[0]
     [data] = read(f"provider,{example}").values()
     assert data["settlement_id"][0].isalpha()
 

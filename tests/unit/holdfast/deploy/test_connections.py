@@ -42,7 +42,7 @@ def test_patroni_allows_enough_connections_for_a_rolling_update_at_maximum_scale
 
 def test_manifests_and_manual_state_the_same_connection_limits():
     autoscaling = WRITTEN["kubernetes/workers/autoscaling.yaml"]
-    for text in (autoscaling, (CHECKOUT / "docs/operate/kubernetes.md").read_text()):
+    for text in (autoscaling, (CHECKOUT / "docs/operate/containers.md").read_text()):
         assert re.findall(r"max_connections = (\d+)", text) == [str(MAX_CONNECTIONS)]
     for text in (autoscaling, (CHECKOUT / "docs/operate/scaling.md").read_text()):
         assert re.findall(r"up to (\d+) (?:database conn|of the database)", text) == [str(per_process())]
