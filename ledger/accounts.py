@@ -19,27 +19,49 @@ NO_SELLER = SellerId("")
 
 
 class AccountKind(StrEnum):
+    """An account. `tools.accounts_page` copies each member's docstring into the manual."""
+
     # Shop accounts.
-    INCOMING = "incoming"  # announced by the shop, not yet seen at the bank (asset)
-    BANK_CASH = "bank_cash"  # at the bank (asset)
-    CASH_TRANSIT = "cash_transit"  # between two operating accounts (asset)
-    SUSPENSE = "suspense"  # at the bank, not yet matched (liability)
-    RECEIVED = "received"  # taken from a buyer, not yet held for a seller (liability)
-    FEES = "fees"  # earned at releases (income)
-    RECOVERED = "recovered"  # clawed back from sellers for the shop's buyers (liability)
-    SHOP_IN_PAYOUT = "shop_in_payout"  # fees or recovered money on its way to the shop's bank (liability)
-    CLEARING = "clearing"  # paid by a payment provider, not yet applied to orders (liability)
-    PROVIDER_RESERVE = "provider_reserve"  # withheld by a payment provider (asset, but not cash)
+    INCOMING = "incoming"
+    """Orders that the shop has reported and the bank has not confirmed, and reversed credits."""
+    BANK_CASH = "bank_cash"
+    """Cash at the bank."""
+    CASH_TRANSIT = "cash_transit"
+    """Cash on its way between two of your bank accounts, until both entries arrive."""
+    SUSPENSE = "suspense"
+    """Unmatched bank entries."""
+    RECEIVED = "received"
+    """Paid by a buyer and not yet held; also a card surplus, or opening balances on their way to sellers."""
+    FEES = "fees"
+    """The shop's commission and deposits, less its costs."""
+    RECOVERED = "recovered"
+    """Clawed back from sellers, mostly for the shop's buyers."""
+    SHOP_IN_PAYOUT = "shop_in_payout"
+    """Reserved for a payout to the shop."""
+    CLEARING = "clearing"
+    """Paid by a card provider, not yet applied to orders; negative while the shop covers a deduction."""
+    PROVIDER_RESERVE = "provider_reserve"
+    """Withheld by a card provider. It is an asset, but not cash."""
+
     # Operator accounts.
-    COSTS = "costs"  # charges, interest paid and write-offs (asset, as a loss still to be covered)
-    INCOME = "income"  # interest received and unclaimed money (liability)
-    OWN_MONEY = "own_money"  # paid in by the operator (liability)
+    COSTS = "costs"
+    """The company's bank charges, interest paid and write-offs."""
+    INCOME = "income"
+    """The company's interest received and unclaimed money."""
+    OWN_MONEY = "own_money"
+    """Funds that the company has paid in."""
+
     # Seller accounts.
-    HELD = "held"  # protected (liability)
-    AVAILABLE = "available"  # withdrawable (liability)
-    IN_PAYOUT = "in_payout"  # on its way to the seller's bank (liability)
-    REFUNDABLE = "refundable"  # on its way back to the buyer (liability)
-    RECEIVABLE = "receivable"  # owed by the seller after a clawback (asset)
+    HELD = "held"
+    """In escrow."""
+    AVAILABLE = "available"
+    """Withdrawable."""
+    IN_PAYOUT = "in_payout"
+    """Reserved for a withdrawal."""
+    REFUNDABLE = "refundable"
+    """Due back to the buyer."""
+    RECEIVABLE = "receivable"
+    """The seller's debt."""
 
 
 SELLER_KINDS = frozenset(
