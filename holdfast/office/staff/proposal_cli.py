@@ -68,7 +68,7 @@ def approve(
     Approve another operator's proposal. It is validated again, then executed.
 
     Prints the output of the proposed command. On a terminal, and without --json, it first asks about the
-    warnings of withdrawals.
+    warnings of withdrawals. A script is not asked, so it must read `holdfast proposal show --json` first.
     """
     with connected() as me:
         me.own_name(operator)

@@ -16,7 +16,7 @@ from accounting.actions.review import Review
 from accounting.amounts import money
 from accounting.errors import NotYet
 from holdfast.office.payouts.actions import WITHDRAWAL_BATCH_APPROVED
-from holdfast.office.payouts.batches.decisions import Mentioned, find_resets
+from holdfast.office.payouts.batches.decisions import Mentioned, explain_reasons, find_resets
 from holdfast.office.payouts.batches.records import find_batch_list, read_batch
 from holdfast.office.payouts.batches.selection import BatchSelection, lock_and_select
 from infra.postgres.engine import read_now
@@ -61,6 +61,14 @@ class ApproveWithdrawalBatch(Command):
     Any that has another cause for review, or whose seller is frozen, in debt or has asked for a password
     reset, is left out and named. The proposal fixes the list, of at most 2,000 withdrawals. The approval
     checks each one again, and adds none. Cooling-off periods still apply.
+
+    It examines each seller's oldest withdrawals first, against that seller's own limits. It lifts no refusal
+    of an account, and ends no account's review. Each withdrawal counts towards the shop's limit on the day of
+    its request. For later withdrawals, propose another batch once this one is decided.
+
+    A script must read the warnings with `holdfast proposal show --json`, because it is not asked about them.
+    A team of one gets no proposal, and sees the warnings only after the approval: read `holdfast withdrawal
+    list` first, which shows the password resets.
     """
 
     policy = Policy(
@@ -208,7 +216,8 @@ class ApproveWithdrawalBatch(Command):
         resets = [
             f"warning: seller {seller}: {warning.message}" for seller, warning in find_resets(data).items()
         ]
-        return [summary, *resets, *shared, *([left_out] if rows else [])]
+        reasons = {reason for withdrawal in data["left_out"] for reason in withdrawal["reasons"]}
+        return [summary, *resets, *shared, *([left_out] if rows else []), *explain_reasons(reasons)]
 
 
 def _label_warnings(selection: BatchSelection) -> dict[str, list[str]]:

@@ -19,6 +19,14 @@ _ALLOWED: Final = STORED_LIMITS | {
     Cause.SHARED_ACCOUNT,
     Cause.KEY_REVOKED,
 }
+_NEW_WARNING: Final = "this warning arose after the proposal; a new batch can approve the withdrawal"
+_NEXT_STEPS: Final[Mapping[str, str]] = {
+    REVIEW_BEGUN: "an operator has run `withdrawal approve` for this seller; finish that review",
+    NO_LONGER_IN_REVIEW: "it was decided or cancelled after the proposal, and needs nothing more",
+    Cause.PASSWORD_RESET: _NEW_WARNING,
+    Cause.KEY_REVOKED: _NEW_WARNING,
+    Cause.SHARED_ACCOUNT: _NEW_WARNING,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +68,11 @@ def find_reasons(
     if facts.has_review and not facts.is_rejection_proposed:
         reasons.add(REVIEW_BEGUN)
     return reasons
+
+
+def explain_reasons(reasons: Collection[str]) -> list[str]:
+    """Return the next step for each reason that does not simply call for a review of the withdrawal."""
+    return [f"{reason}: {next_step}" for reason, next_step in _NEXT_STEPS.items() if reason in reasons]
 
 
 @dataclass(frozen=True, slots=True)

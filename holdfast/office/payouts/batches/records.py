@@ -1,4 +1,9 @@
-"""What the approver of a batch of withdrawals is shown, and its whole list for the shop to confirm."""
+"""
+What the approver of a batch of withdrawals is shown, and its whole list for the shop to confirm.
+
+The list's enrolment times and masked accounts are as of the download. Once the batch is approved, its page
+and the history show the approved sum, which may be less than the proposed one.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

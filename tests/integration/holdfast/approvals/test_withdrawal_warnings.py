@@ -253,7 +253,7 @@ def test_withdrawal_review_names_another_seller_with_the_same_account(shop, staf
     shop.enrol("dan", NATIONAL | {"account_number": "11115432"})
     shop.send(shop.platform.removes_destination("cat", "d-1"))
     shop.withdraw("bob")
-    warning = "another seller has the same account number (cat)"
+    warning = "another seller has the same account number (cat); the banks may differ"
     proposed = shop.approve("ada", "bob").out
     number = re.search(r"proposal approve (\d+)", proposed)[1]
     assert warning in proposed

@@ -53,6 +53,9 @@ def find_shared_accounts(
     It compares the given destinations, and those of the shop's other ones that have the same mask.
     `by_ending` takes all that end in the same two characters instead, so it also finds an IBAN's national
     form. That decrypts about 1 % of the shop's accounts for each given one.
+
+    A single approval uses `by_ending`. A batch does not, so it recognises an IBAN and its national form only
+    among its own withdrawals. Numbers are compared without the bank's code.
     """
     by_number: dict[AccountNumber, set[tuple[SellerId, str]]] = defaultdict(set)
     similar = store.find_with_same_masks(connection, shop_id, given, by_ending=by_ending)

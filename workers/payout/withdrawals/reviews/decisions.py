@@ -3,6 +3,9 @@ A withdrawal's warnings: one pure rule for every list, page and approval.
 
 A withdrawal stores one cause of review. A limit comes first, and a password change overwrites it, so a thief
 can choose which one is stored. The stored cause therefore adds a warning, and never hides another.
+
+A request for a password reset is only a warning, and sends no withdrawal to review by itself, because anybody
+with the shop's key can send one.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -64,6 +67,10 @@ _MESSAGES: Final = {
     Cause.SELLER_LIMIT: "it is over one of the seller's current limits",
     Cause.SHOP_LIMIT: "it is over one of the shop's current limits",
 }
+_NEXT_STEPS: Final = {
+    Cause.KEY_REVOKED: "after a theft, first follow docs/runbook.md#a-shops-key-was-stolen",
+    Cause.SHARED_ACCOUNT: "the banks may differ, so compare both accounts",
+}
 # What a list may miss, because only the encryption key reveals it: as causes, and in words.
 NOT_CHECKED: Final = (Cause.SHARED_ACCOUNT, Cause.NAME_MISMATCH, Cause.ACCOUNT_REFUSED)
 NEEDS_THE_KEY: Final = "shared account numbers, new name mismatches, and refused numbers in another form"
@@ -86,7 +93,9 @@ class ReviewWarning(NamedTuple):
 
     @property
     def message(self) -> str:
-        return self._with_detail(_MESSAGES[self.cause])
+        meaning = self._with_detail(_MESSAGES[self.cause])
+        next_step = _NEXT_STEPS.get(self.cause)
+        return f"{meaning}; {next_step}" if next_step else meaning
 
     @classmethod
     def from_label(cls, label: str) -> Self:

@@ -140,6 +140,7 @@ def test_batch_skips_a_seller_with_a_proposed_rejection_despite_one_operators_ap
     shop.review(RejectWithdrawal, name, "cy")
     shop.review(ApproveWithdrawal, name, "ada")
     assert shop.left_out() == {name: ["review_begun"], other: ["review_begun"]}
+    assert "finish that review" in shop.batch().text[-1]
     assert shop.paid() == []
 
 

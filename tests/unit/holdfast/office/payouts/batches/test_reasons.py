@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from holdfast.office.payouts.batches.decisions import Mentioned, find_reasons, find_resets
+from holdfast.office.payouts.batches.decisions import Mentioned, explain_reasons, find_reasons, find_resets
 from tests.unit.workers.payout.withdrawals.review_facts import WITHOUT_WARNINGS
 from workers.payout.withdrawals.reviews.decisions import Cause, ReviewWarning
 
@@ -76,3 +76,19 @@ def test_batch_stored_without_warnings_has_no_password_resets():
     batch = {"approved": [{"withdrawal": "w-1", "seller": "ann"}]}
 
     assert find_resets(batch) == {}
+
+
+@pytest.mark.parametrize(
+    ("reason", "next_step"),
+    [
+        ("review_begun", "finish that review"),
+        ("no_longer_in_review", "needs nothing more"),
+        ("password_reset", "a new batch can approve"),
+        ("key_revoked", "a new batch can approve"),
+        ("shared_account", "a new batch can approve"),
+    ],
+)
+def test_reason_that_needs_no_review_is_explained(reason, next_step):
+    [explanation] = explain_reasons({reason, "frozen"})
+    assert explanation.startswith(f"{reason}: ")
+    assert next_step in explanation
