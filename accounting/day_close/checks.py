@@ -2,6 +2,16 @@
 End-of-day checks: reconciliation of each bank account, and safeguarding of client money.
 
 Commands recompute a day on every run. The relay stores its results: see `accounting.day_close.store`.
+
+A day's record first waits:
+
+- up to an hour for missing entries, and for the clawbacks of reversals;
+- one business day, and never more than six days, for operators to assign a debit that matches a pending file
+  or payment;
+- one business day for a missing statement, if pending payments can explain the gap.
+
+A late statement has all later days checked again, and its account's newest day recorded again. A shortfall
+that a later day has made good pauses nothing.
 """
 
 from collections.abc import Iterable, Sequence

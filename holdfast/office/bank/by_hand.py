@@ -1,4 +1,11 @@
-"""What waits for operators who bank by hand. Nobody works on a weekend, so waits count business days only."""
+"""
+What waits for operators who bank by hand. Nobody works on a weekend, so waits count business days only.
+
+`HoldfastBankingByHandWaits` fires after one business day. A payment waits from when the connector got it, so
+Friday's at 16:00 fires on Monday at 16:00. A statement waits from the end of its day, and an added one from
+its proposal. With `statements.every_business_day = false`, the answer that a day had no entries also ends
+that day's wait, and lets a file be resent.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

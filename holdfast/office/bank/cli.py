@@ -141,6 +141,14 @@ def take_files(
 
     It needs the role finance, and `bank.by_hand` in the bank profile. Each file goes to you alone, and only
     once: upload it once, and have another operator sign it at the bank. No stop holds its payments any more.
+
+    Files are written only now, with at most `payments.at_most` payments each, and their execution day counts
+    from now. It is refused while all payouts are paused, and during a data loss. A pause of one shop leaves
+    out that shop's payments.
+
+    Your request expires after a minute, and when the database is restarted or restored. A file that was
+    written but not handed out, as with a slow `copy_command`, comes with the next run. The sent-file archive
+    and the action log (bank_file_taken) record who got each file.
     """
     _require_writable(folder)
     saved = []

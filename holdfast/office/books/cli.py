@@ -60,7 +60,19 @@ def report_month(
     *,
     json: JsonOption = False,
 ) -> None:
-    """Write a month on a page: your income, costs and balance, and the postings summed by kind."""
+    """
+    Write a month on a page: your income, costs and balance, and the postings summed by kind.
+
+    Book only the `posting` rows. Each sums the journal's entries of one KIND:DEBIT:CREDIT, with period-end
+    adjustments, and `count` is their number. Rows without postings, and changes of 0, are left out.
+
+    The other sections lead from the opening to the closing `balance` of the shop's fees, or for _house of
+    income and own_money less costs. A `cost` is negative, unless more came back than was spent. A `transfer`,
+    such as a deposit or an approved payout, is neither income nor cost. Nor is `recovered`, because most of
+    it passes on to buyers; whether the rest is yours depends on why you clawed it back.
+
+    It reads all bank entries and transfers, which takes minutes with millions of orders.
+    """
     try:
         month = Month.parse(typed)
     except ValueError as error:
@@ -89,7 +101,16 @@ def report_sellers(
     ] = "UTC",
     json: JsonOption = False,
 ) -> None:
-    """Write each seller's sales, fees, refunds and credits, for invoices and tax reports (DAC7, 1099-K)."""
+    """
+    Write each seller's sales, fees, refunds and credits, for invoices and tax reports (DAC7, 1099-K).
+
+    A sale counts when its hold ends, and a later change counts in its own period. A sale that is refunded in
+    full before its money arrives counts once the buyer is repaid. A period is final once every transaction
+    that began in it has ended, usually within seconds.
+
+    A payout that a restore lost, and whose id another request has taken, counts as a clawback, so `net` is
+    too low by its amount.
+    """
     try:
         zone = UTC if time_zone == "UTC" else ZoneInfo(time_zone)
     except ZoneInfoNotFoundError, ValueError, OSError:
@@ -127,7 +148,20 @@ def report_trial_balance(
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Write the balance of every account of every shop, with totals for each currency."""
+    """
+    Write the balance of every account of every shop, with totals for each currency.
+
+    With --as-of, it is final five minutes after that time. With --bank-day, a currency is provisional until
+    every registered account has complete statements up to that day; entries that go to suspense add 65
+    minutes. Only a bank that then reports more entries for that period can change it.
+
+    With --bank-day, bank_cash of all shops equals the statements' closing balances, less any --opening
+    balance from outside the ledger. A credit that was matched over an hour after it arrived stays in suspense
+    for that day, and a payout that the bank debited later stays in in_payout.
+
+    --net-chargebacks offsets incoming against received and recovered. What a seller still owes stays in
+    receivable. Unpaid orders and the shop's losses stay in incoming.
+    """
     if as_of and bank_day:
         raise BadUsage("give either --as-of or --bank-day")
     if bank_day == date.max:
@@ -169,7 +203,20 @@ def report_journal(
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Write every posting of every shop as a debit line and a credit line."""
+    """
+    Write every posting of every shop as a debit line and a credit line.
+
+    Commission is fee_taken, part_fee_taken and fee_restored, less fee_returned. `bank_day` and `bank_entry`
+    are empty for a transfer that no statement had confirmed when the period ended.
+
+    --adjustments needs midnights, and adds the trial balance's `status` as a last column. Each adjustment is
+    a sum for one shop, currency, seller, bank account and pair of accounts. Its reversal has the same kind
+    with _reversed at the end, and the adjustment's `posting_id` as its `cause_id`. Without the option, the
+    imported books equal the trial balance with --as-of.
+
+    Give each file its own name. For each name, hledger remembers the last imported date and how many entries
+    it had, and skips as many in the next file. Two months share a date unless they end at 00:00 UTC.
+    """
     if start is not None and end is not None and end < start:
         raise BadUsage("--to is earlier than --from")
     if not adjustments:

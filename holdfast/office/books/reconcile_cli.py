@@ -61,6 +61,10 @@ def reconcile(
 
     `difference` is closing minus ledger minus the items in transit. `continuous` means that the statement
     starts where the previous one ended. `ok` means no difference, continuous, and no entry missing.
+
+    No statement is missing if the next one continues both the balance and the numbering. Business days follow
+    the bank profile. With another connector, or one with its own database, they follow TARGET for EUR, and
+    are otherwise Monday to Friday.
     """
     with Environment(Resource.DATABASE).reading() as connection:
         accounts = find_operating_accounts(connection, comparable(account) if account else None)

@@ -76,6 +76,11 @@ def safeguarding(
     evidence-DAY.txt is the manifest: `holdfast-evidence-1`, the day, the key and the SHA-256 of both files,
     then a line with an Ed25519 signature over the preceding lines. Without the encryption key, the
     `approvals` process compiles and signs them.
+
+    `opening` is the part of the resource that accounts were registered with. It counts as your company's
+    money, except for cash that `bank account assign` attributes to the account. `booked` is what your company
+    paid in or withdrew that day. A refund that you pay by hand needs no bank account for a week, and shows as
+    a surplus until the bank debits it.
     """
     if verify is not None:
         _verify(verify, keys, as_json=json)

@@ -1,4 +1,10 @@
-"""Figures of the whole installation: balances, daily totals, coming releases and processing delays."""
+"""
+Figures of the whole installation: balances, daily totals, coming releases and processing delays.
+
+The overview shows unpaid orders apart: with 70.00 held for paid orders and 500.00 for unpaid ones, 70.00 is
+owed. "Orders that await their credit" is `incoming`, net of the chargebacks that sellers have borne. A card
+order that awaits its settlement is held for its seller, but not funded.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable

@@ -3,7 +3,8 @@ Where the money of an outgoing transfer is, for operators.
 
 A transfer's state does not say that: it is `submitted` as soon as the ISO 20022 connector has it, which may
 be days before any file leaves. The gate's stage says whether it has left, and the connector's journal how
-far it has got since.
+far it has got since. Lists' filters and CSVs keep the state that shops see, so `submitted` ("Under way")
+includes unsent payouts. The seller page shows "Processing" until the file has left.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -129,6 +129,9 @@ class DismissCardRefund(RefundCommand):
     Take operators' card refund off the to-do list, once you have seen at the provider that it needs nothing.
 
     Use it if the provider has refunded the buyer, or a chargeback has repaid the same money. No money moves.
+
+    The provider's notification or report of the refund also ends the item. A chargeback does not, because it
+    may concern another seller's goods. An item that nobody ends is listed for 180 days.
     """
 
     policy = Policy("refund dismiss", Approval.ONE, area=Area.SENDERS)

@@ -59,6 +59,10 @@ class CorrectRefund(RefundCommand):
 
     In --part, name what the buyer still gets. The rest returns to those who bore it, and a share that is
     still held gets a full new protection period. The refund waits from the proposal on.
+
+    If the proposal fails or expires, the refund waits one more day. For a released share, the seller gets the
+    amount less commission, which first repays any debt. The shop gets its commission, and its advance with
+    that debt.
     """
 
     policy = Policy("refund correct", Approval.TWO, "correcting a refund")

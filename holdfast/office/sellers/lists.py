@@ -1,4 +1,8 @@
-"""The list of sellers across shops, with their states and balances."""
+"""
+The list of sellers across shops, with their states and balances.
+
+In the CSV, `erased_at` marks an erased seller, and `state` does not.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace

@@ -3,6 +3,10 @@ A seller's latest requests about their password, passkey, destinations and sched
 
 A request that is rejected on arrival, as during a lockout, is not stored, except for some requests for a
 reset. Withdrawals have their own list.
+
+The seller's page shows the newest 50. A refused request for a reset is listed once a day, and one is closed
+once operators approve it or the password changes. Retention removes old rejected requests; the shop has their
+`seller.rejected` events.
 """
 
 import json

@@ -116,6 +116,14 @@ class AcceptCredit(_MatchCommand):
 
     An underpayment first reduces the order's unsent refunds, and the rest is taken from the shop's fees. An
     overpayment's surplus stays in suspense under the same entry; send it back with `suspense return`.
+
+    If the bank reverses the whole credit, the shop regains the shortage. A partial reversal takes a surplus
+    first: 15.00 of a credit of 110.00 for an order of 100.00 takes the 10.00, and 5.00 from the order. If the
+    surplus was already returned, `suspense debit` books that part as your company's cost.
+
+    A refund that is requested after the funding is sent in full, as far as the credit covers it. If a netted
+    credit is reversed and the buyer then pays in full, the netted refund fails with order_paid_again: send it
+    with `refund retry`.
     """
 
     policy = Policy("suspense accept", Approval.TWO, "accepting a different amount")
@@ -151,6 +159,10 @@ class CombineCredits(Command):
     Match several incoming transfers to one order.
 
     If together they fall short of the order's amount, the difference is taken from the shop's fees.
+
+    A refund goes back as one transfer for each credit, newest first: after credits of 60.00 and 40.00, a
+    refund of 50.00 is sent as 40.00 and 10.00. It settles when all have settled, and fails when one has
+    failed and none is in progress.
     """
 
     policy = Policy("suspense combine", Approval.TWO, "combining credits")
@@ -236,6 +248,10 @@ class SplitCredit(_SplittingCommand):
 
     Each order gets its full amount, and what is left stays in suspense. If the bank reverses the transfer,
     every order loses its part.
+
+    The whole transfer must be in suspense. An order's refund is limited to its part, and `suspense undo` puts
+    a part back into suspense. After a partial reversal, split a new transfer over the same orders to restore
+    them.
     """
 
     policy = Policy("suspense split", Approval.TWO, "splitting a credit")
@@ -282,6 +298,9 @@ class RepayDebt(_SplittingCommand):
     Book an incoming transfer as repayment of a seller's debt.
 
     Any amount above the debt stays in suspense; send it back with `suspense return`.
+
+    The shop gets seller.debt_paid. If the bank reverses the transfer, `suspense debit` restores the debt
+    (seller.debt_incurred), and repays it from what is withdrawable.
     """
 
     policy = Policy("suspense repay", Approval.TWO, "booking a repayment")
@@ -535,12 +554,12 @@ class WriteOffEntry(_BookEntry):
 
 
 class BookFunding(_BookEntry):
-    """Book a statement entry as your company paying in or withdrawing its own money."""
+    """Book a statement entry as funds that your company pays in or withdraws, such as its buffer."""
 
     policy = _booking("funding")
     example = "house 6b50d878-0000000003 --why 'ticket 4711'"
     button = "book the funding"
-    form = Form("Book your company's own money")
+    form = Form("Book company funds")
     category = BookedAs.FUNDING
 
 

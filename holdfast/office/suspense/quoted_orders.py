@@ -1,4 +1,9 @@
-"""Finds the orders whose payment references or ids a transfer quotes. It cannot pay a card order."""
+"""
+Finds the orders whose payment references or ids a transfer quotes. It cannot pay a card order.
+
+Operators see these orders first: "Bestellung o-107" suggests order o-107. An id that is a bare number counts
+only if the amount is the order's. Other orders of the same amount are suggested only if the text quotes none.
+"""
 
 import re
 from collections.abc import Sequence

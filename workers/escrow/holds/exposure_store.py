@@ -3,7 +3,7 @@ Exposure limits: how much a shop has released without a bank credit, and which h
 
 Exposure is the amounts and fees of released holds whose payments have no credit, less clawbacks already
 recovered. A shop with a limit in any currency has a limit of 0 in all others. See
-docs/finance/platform-balance.md.
+docs/finance/ledger.md#exposure.
 
 The limit is enforced at release, by summing under a per-shop lock that only shops with a limit take. A
 running counter would be a contended row that stays wrong after one mistake, and at withdrawal time the

@@ -1,4 +1,26 @@
-"""The values of the view `transfer_gate`."""
+"""
+The values of the view `transfer_gate`.
+
+The first reason that applies wins, in this order: `data_loss`, `cancelled`, `corrected`,
+`correction_proposed`, `name_mismatch`, `destination_removed`, `charged_back`, `chargeback_check`,
+`balance_check`, `not_verified`, `name_check`, `under_review`, `frozen`, `paused`, `insufficient_funds`. A
+correction comes before `data_loss` if its transfer was certainly unsent at the approval. For a wait,
+`withdrawal.status_reported` says `not_verified`, or else `paused`, even for a review.
+
+- A shop's pause also holds the returns of its automatic matching rule. An operator's return waits only for a
+  pause of all shops.
+- A debt cancels the newest payouts first, and only as many as it needs. A schedule continues.
+- A buyer is not repaid twice. If 30.00 of an order of 100.00 is charged back while the connector has its full
+  refund, that fails with `charged_back`, and `refund retry` sends 70.00. A refund of 20.00 still leaves,
+  because the 30.00 comes out of the 80.00 in escrow. So does a refund that was requested after the chargeback
+  was recovered from a seller. If that fails, its retry deducts the chargeback, and the seller gets that money
+  back.
+- A shop's loss comes before its payout. If all of its 300.00 is approved and it then loses 100.00, the payout
+  fails with `insufficient_funds`, and operators propose 200.00 under a new reference. A debt that the
+  seller's own unsent withdrawals cover is no loss. The balance is checked at the submission, after each
+  booked loss and at each status check. Only an unfunded release, or a report row that goes to review later,
+  waits for that status check, up to an hour.
+"""
 
 from dataclasses import dataclass
 from datetime import datetime

@@ -32,6 +32,15 @@ class AddBankFiles(Command):
 
     Nothing is booked until the second operator has compared them with their own login at the bank. The bank
     profile must have `bank.by_hand`.
+
+    Add camt, MT940, pain.002 or a ZIP of those, in the format of the profile's `book_by`; camt.053 and
+    camt.054 may accompany each other. Leave out CSV, PDF, providers' reports and announced returns
+    (pacs.004). Export whole days, up to yesterday. A file that was added before is skipped. If the preview
+    takes over 100 seconds or 1 GiB, export fewer days.
+
+    The approval previews the files again. It is refused if that books more, has a new warning or changes
+    another payment, or if the profile's accounts, time zone or statement rules have changed. Add the file
+    again then.
     """
 
     policy = Policy("bank files add", Approval.TWO, "adding a bank's file")

@@ -1,4 +1,16 @@
-"""What the signer of a taken file must know, including a debit that may have paid it under another id."""
+"""
+What the signer of a taken file must know, including a debit that may have paid it under another id.
+
+The file's page and `bank files show` say "do not sign" for any of `TakenFile.objections`, and the console
+then refuses to repeat the download. A seller's debt that arises after the export is no objection. A later
+pause, freeze or other stop is one: it names the file, and the page Bank lists the file while the stop lasts.
+Once no payment is pending, a debited file is `paid`, or `partly_paid` if some have failed.
+
+A file that is resent after its execution day, in the bank's time zone, gets a new day at its next export:
+Monday's file, exported again on Tuesday before the cut-off, is for Tuesday. Its id and creation time stay, so
+that the bank can detect a duplicate. The sent-file archive keeps the first version, and the new one as
+`ID.upload`. A file that is resent on or before its day stays unchanged.
+"""
 
 from dataclasses import replace
 

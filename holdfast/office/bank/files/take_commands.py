@@ -1,4 +1,19 @@
-"""Operator commands for banking by hand. Each leaves a request, which the connector answers."""
+"""
+Operator commands for banking by hand. Each leaves a request, which the connector answers.
+
+The console or the command makes a key pair for each request, and keeps the private half in memory. The
+connector encrypts its answer to the public half, and deletes both after an hour. So:
+
+- An operator can ask in their own name, see who has asked, and decrypt only their own answers.
+- The login of `approvals` can ask in any operator's name, but cannot write an answer.
+- The connector's login and the database owner can forge an answer, and with it the signer's list of payees.
+- Whoever controls the console can read and change the files that are exported through it.
+- A database backup, or any other login, reveals no payee.
+
+A change of `bank.by_hand` repeats and loses nothing. A payment that nobody has goes out in the new mode, and
+one that was uploaded or exported waits for its debit. An interrupted one stays `unknown` until the bank or
+two operators resolve it.
+"""
 
 from collections.abc import Mapping
 from datetime import timedelta

@@ -34,6 +34,19 @@ def check_carry_over(
     Check a list for `shop carry-over` and show its sum, before you make the transfer. Changes nothing.
 
     Exits 1 if an id looks damaged or a seller is erased, and 2 if the list has bad lines.
+
+    The list is CSV with the columns seller_id, amount and currency; others are ignored. It may use commas,
+    semicolons or tabs, and UTF-8, UTF-16 or Windows-1252. It has at most 10,000 balances, 100,000 rows and 8
+    MiB. Balances of 0, also written as a dash, are skipped.
+
+    An amount may have a decimal point or comma, digits grouped by thousands or lakhs, and its currency's code
+    or symbol. An ambiguous one such as 1.250 is refused, unless another amount shows the decimal mark. In a
+    currency with three decimals, write one amount with four: 1.2500. In JPY, KRW and INR, the comma of 12,500
+    separates thousands.
+
+    An id looks damaged if it resembles a formatted number, a date, a failed lookup or a total, or differs
+    from a known one by leading zeros. The id of a seller who has had an order or enrolled never does. `shop
+    carry-over` warns of the same ids, but books them if approved.
     """
     listed = read_raw_file(file, CarryOverBalances.file_limit)
     try:

@@ -43,6 +43,10 @@ class CarryOverBalances(Command):
 
     Run `shop check-carry-over` before you make the transfer. In production the shop needs a daily withdrawal
     limit: see `shop limits`.
+
+    It refuses an erased seller, and a transfer that is in another currency, is another shop's or a
+    provider's, or names an order. A seller's cooling-off period runs from their enrolment, even if that came
+    first. If the command stops waiting for a long list, the request goes on: see `holdfast proposal show`.
     """
 
     policy = Policy("shop carry-over", Approval.TWO, "carrying over balances")

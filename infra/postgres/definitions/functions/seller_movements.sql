@@ -1,5 +1,5 @@
 -- Some sellers' sales, refunds, clawbacks, commission, credits and carry-overs, from `since` to `until` (excluded), in
--- minor units. Statements list these rows and totals add them up; docs/finance/seller-totals.md has the rules.
+-- minor units. Statements list these rows and totals add them up; workers/query/sellers/sales.py has the steps.
 --
 --     SELECT * FROM seller_movements('acme', '{anna}', '2026-12-01', '2027-01-01') ORDER BY at;
 --
@@ -8,6 +8,17 @@
 --                                 kind          orders   gross   fees  clawbacks
 --     charged back while held     charged_back       1  100.00            100.00
 --     won, and then released      released                      10.00    -100.00
+--
+-- If 60.00 of a card order of 100.00 is captured, and the other 40.00 later after all, `gross` and `refunds`
+-- both rise by 40.00. If one settlement captures and refunds it after the hold has ended, neither rises. A
+-- report row that operators assign to the order counts when it is applied, however old its report is.
+--
+-- What a provider deducts beyond the requested refunds counts as `refunds` if it reported a refund (events say
+-- `provider_refund`), and as `clawbacks` if it reported a chargeback. In a cart with both, the notifications'
+-- `shares` or an assignment under their id say whose is which; otherwise a new row's kind goes to the sellers
+-- whose loss it raises. A deduction is reversed in the column in which it was booked. When a seller's amount in
+-- either column falls, all their deductions of that order are reversed and the remainder is booked anew, in the
+-- present period.
 --
 -- Shops file these figures, so this function and those that it calls read only postings and columns that are written once.
 -- PostgreSQL inlines them all into one plan. `OFFSET 0` keeps a subquery an index probe for each outer row, whatever the
