@@ -1,4 +1,4 @@
-"""Funding policies and the exposure limit, as in docs/finance/platform-balance.md."""
+"""Funding policies and the exposure limit, as in docs/finance/ledger.md."""
 
 from uuid import UUID
 

@@ -266,7 +266,7 @@ def test_credits_fund_an_order_together_in_any_order(paid, excused, used, shop_b
         assert all(match.reported_credit == matches[0].credit.credit_id for match in matches[1:])
 
 
-# --- chargebacks: docs/finance/partial-chargebacks.md ---
+# --- chargebacks: docs/finance/ledger.md ---
 
 OVERPAID = replace(reversible(1, 110_00, pays=9), surplus_minor=10_00)
 FUNDED = Credited(ORDER.payment_id, "acme", "o-9", amount_minor=100_00, missing_minor=0)
