@@ -13,7 +13,7 @@ from schemas.envelope import (
 from schemas.examples import example_event
 from schemas.fields import OWNER_ID_PATTERN
 from schemas.inbound import INBOUND
-from schemas.json_schemas import JsonSchema, data_schema, describe_event, event_schema
+from schemas.json_schemas import JsonSchema, data_schema, describe_attributes, describe_event, event_schema
 from schemas.outgoing import OUTGOING
 
 _SCHEMAS: Final = "#/components/schemas/"
@@ -139,6 +139,6 @@ def _schemas() -> dict[str, JsonSchema]:
         # AsyncAPI's own dialect is JSON Schema's draft 7: no `$schema`, no `$defs`.
         for name in ("$schema", "$id", "$defs"):
             whole.pop(name, None)
-        whole["properties"] = {**whole["properties"], "data": data}
+        whole["properties"] = whole["properties"] | describe_attributes({"data": data})
         made[type_] = whole
     return made

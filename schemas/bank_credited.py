@@ -18,7 +18,7 @@ _References = Annotated[tuple[_Reference, ...], Len(1, MAX_OTHER_REFERENCES), Js
 
 
 class BankCredited(BankLine):
-    """One statement entry. `statement_line` is unique per bank."""
+    """A statement entry for incoming money."""
 
     TYPE: ClassVar[str] = "bank.credited"
     HANDLING: ClassVar[Handling] = Handling(
@@ -30,8 +30,10 @@ class BankCredited(BankLine):
         replay=ReplayKind.INFLOW,
     )
 
-    # The account that the payer named, such as a virtual IBAN; `account` where the bank names none.
     collection_account: Annotated[ExternalId | None, BeforeValidator(given)] = None
+    """The account that the payer named, such as a virtual IBAN. The default is `account`."""
     kind: Annotated[CreditKind | None, Field(strict=False), BeforeValidator(given)] = None
+    """Only `payment`, the default, funds an order."""
     # What else the payer may have meant. It can fund an order, so it is content and cannot arrive later.
     other_references: Annotated[_References | None, BeforeValidator(given)] = None
+    """What else the payer may have meant, in capitals and without spaces."""

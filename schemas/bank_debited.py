@@ -11,6 +11,8 @@ from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class BankDebited(BankLine):
+    """A statement entry for outgoing money."""
+
     TYPE: ClassVar[str] = "bank.debited"
     HANDLING: ClassVar[Handling] = Handling(
         queue="payment.bank",
@@ -22,6 +24,8 @@ class BankDebited(BankLine):
     )
 
     reason: Annotated[OneLine, Len(1, 200)]
+    """The bank's reason for the debit."""
     kind: Annotated[DebitKind | None, Field(strict=False), BeforeValidator(given)] = None
-    # The statement entry of the reversed credit, at the same bank and account.
+    """Only `reversal`, the default, reverses a credit."""
     takes_back: Annotated[ExternalId | None, BeforeValidator(given)] = None
+    """The `statement_line` of the reversed credit, at the same bank and account."""

@@ -11,7 +11,6 @@ from pydantic import BeforeValidator
 from schemas.event_data import EventData
 from schemas.fields import (
     AmountMinor,
-    CurrencyCode,
     Day,
     ExternalId,
     Instant,
@@ -19,6 +18,7 @@ from schemas.fields import (
     QuotedText,
     given,
 )
+from schemas.shared_fields import StrictCurrency
 
 # What the id of the credit that offsets a debit adds to the debit's, once operators have assigned that.
 OFFSET_SUFFIX: Final = ".a0"
@@ -66,15 +66,25 @@ class BankLine(EventData):
     )
 
     bank_reference: QuotedReference
+    """The payer's reference, which may be empty."""
     amount: AmountMinor
-    currency: CurrencyCode
+    """The entry's amount, without a sign."""
+    currency: StrictCurrency
     booked_at: Instant
+    """When the bank booked the entry."""
     statement_line: ExternalId
-    # The account whose statement has the line.
+    """The entry's id, unique at this bank."""
     account: _Id = None
+    """The account whose statement has the entry."""
     text: Annotated[QuotedText | None, BeforeValidator(given)] = None
+    """The entry's free text."""
     end_to_end_id: _Reference = None
+    """The transfer's end-to-end id, which identifies Holdfast's own transfers."""
     entry_reference: _Reference = None
+    """The bank's own reference of the entry."""
     value_date: Annotated[Day | None, BeforeValidator(given)] = None
+    """The entry's value date."""
     statement_id: _Id = None
+    """The `bank.statement_closed` whose totals include the entry."""
     counter_account: _Id = None
+    """For an `own_transfer`, the other registered account."""

@@ -5,8 +5,9 @@ from typing import Annotated, ClassVar
 from pydantic import BeforeValidator, Field
 
 from schemas.event_data import EventData
-from schemas.fields import CurrencyCode, Day, ExternalId, SignedMinor, given
+from schemas.fields import Day, ExternalId, SignedMinor, given
 from schemas.handling import Handling, ReplayKind
+from schemas.shared_fields import StrictCurrency
 
 _Count = Annotated[int, Field(strict=True, ge=0, le=10**18)]
 
@@ -31,15 +32,23 @@ class BankStatementClosed(EventData):
     )
 
     account: ExternalId
+    """The account that the statement covers."""
     statement_id: ExternalId
+    """The statement's id, unique for the account."""
     sequence: Annotated[SignedMinor | None, BeforeValidator(given)] = None
-    # Bank days, inclusive; the statement is dated on the last.
+    """The bank's number of the statement."""
     from_: Annotated[Day, Field(alias="from")]
+    """The first bank day."""
     to: Day
-    currency: CurrencyCode
+    """The last bank day, which is the statement's date."""
+    currency: StrictCurrency
     opening: SignedMinor
+    """The opening balance."""
     closing: SignedMinor
-    # Totals of the entries published with this `statement_id`.
+    """The closing balance."""
     credits: _Count
+    """The sum of the credits with this `statement_id`."""
     debits: _Count
+    """The sum of the debits with this `statement_id`."""
     entries: _Count
+    """The number of those entries. A split batch counts as its parts."""

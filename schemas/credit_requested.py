@@ -5,8 +5,9 @@ from typing import Annotated, ClassVar
 from annotated_types import Len
 
 from schemas.event_data import EventData
-from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OneLine
+from schemas.fields import AmountMinor, OneLine
 from schemas.handling import Handling, ReplayKind
+from schemas.shared_fields import StrictCreditId, StrictCurrency, StrictSellerId
 
 
 class CreditRequested(EventData):
@@ -27,8 +28,10 @@ class CreditRequested(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    credit_id: ExternalId
-    seller_id: ExternalId
+    credit_id: StrictCreditId
+    seller_id: StrictSellerId
     amount: AmountMinor
-    currency: CurrencyCode
+    """What the seller gets."""
+    currency: StrictCurrency
     reason: Annotated[OneLine, Len(1, 200)]
+    """Why the seller is credited, on one line."""

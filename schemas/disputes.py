@@ -10,19 +10,19 @@ from pydantic_core import PydanticCustomError
 from schemas.event_data import EventData, Strict
 from schemas.fields import MAX_AMOUNT_MINOR, MAX_SPLITS, AmountMinor, ExternalId, JsonArray, OneLine, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import StrictDisputeId, StrictOrderId, StrictRefundId, StrictSellerId
 
 
 class RefundPart(Strict):
-    """The amount refunded to the buyer from one seller's share, in minor units.
+    """What the buyer gets back from one seller's share."""
 
-    `fee` is the commission that the shop returns with it. Without one, the commission falls in proportion.
-    """
-
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     amount: AmountMinor
+    """What the buyer gets back from this share, including commission."""
     fee: Annotated[
         Annotated[int, Field(strict=True, ge=0, le=MAX_AMOUNT_MINOR)] | None, BeforeValidator(given)
     ] = None
+    """The commission that the shop returns with it. Without it, the commission falls in proportion."""
 
     @model_validator(mode="after")
     def _fee_is_within_the_amount(self) -> Self:
@@ -37,6 +37,8 @@ def refuse_repeats(sellers: Sequence[str], field: str) -> None:
 
 
 class DisputeOpened(EventData):
+    """A buyer has complained. The sellers' held money is frozen until the dispute is resolved."""
+
     TYPE: ClassVar[str] = "dispute.opened"
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "dispute_id"
@@ -50,12 +52,14 @@ class DisputeOpened(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    dispute_id: ExternalId
-    order_id: ExternalId
+    dispute_id: StrictDisputeId
+    order_id: StrictOrderId
     reason: Annotated[OneLine, Len(1, 200)]
+    """The buyer's complaint, on one line."""
     seller_ids: Annotated[
         Annotated[tuple[ExternalId, ...], Len(1, MAX_SPLITS), JsonArray] | None, BeforeValidator(given)
     ] = None
+    """The sellers whose holds are frozen. The default is all."""
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:
@@ -69,11 +73,7 @@ def _omit_false(flag: bool | None) -> bool | None:  # noqa: FBT001 - a validator
 
 
 class DisputeResolved(EventData):
-    """
-    With `new_period`, each disputed hold that keeps money gets a full protection period from now.
-
-    Use it when the real delivery follows a wrong report. `hold.scheduled` has the new `release_at`.
-    """
+    """End a dispute, with or without a refund."""
 
     TYPE: ClassVar[str] = "dispute.resolved"
     SCOPE: ClassVar[str | None] = "orders"
@@ -89,9 +89,14 @@ class DisputeResolved(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    dispute_id: ExternalId
+    dispute_id: StrictDisputeId
     refunds: Annotated[tuple[RefundPart, ...], Len(0, MAX_SPLITS), JsonArray]
+    """What the buyer gets back. Sellers keep the rest, so it may be empty."""
     new_period: Annotated[bool | None, BeforeValidator(given), AfterValidator(_omit_false)] = None
+    """
+    Gives each disputed hold that keeps money a full protection period from now. Use it when the real delivery
+    follows a wrong report. `hold.scheduled` has the new `release_at`.
+    """
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:
@@ -100,6 +105,8 @@ class DisputeResolved(EventData):
 
 
 class RefundRequested(EventData):
+    """Give the buyer back some or all of an order's money."""
+
     TYPE: ClassVar[str] = "refund.requested"
     SCOPE: ClassVar[str | None] = "orders"
     SUBJECT: ClassVar[str] = "refund_id"
@@ -113,9 +120,10 @@ class RefundRequested(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    refund_id: ExternalId
-    order_id: ExternalId
+    refund_id: StrictRefundId
+    order_id: StrictOrderId
     refunds: Annotated[tuple[RefundPart, ...], Len(1, MAX_SPLITS), JsonArray]
+    """What the buyer gets back, for each seller."""
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:

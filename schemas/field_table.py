@@ -1,6 +1,8 @@
-"""A JSON Schema's fields as a Markdown table, for the event reference."""
+"""The fields of JSON Schemas as Markdown, for the event reference. Fields that many share are listed once."""
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from schemas.fields import EXTERNAL_ID_PATTERN
 from schemas.json_schemas import JsonSchema
@@ -12,33 +14,88 @@ _RANGES = (
     ("minLength", "maxLength", " characters"),
     ("minItems", "maxItems", " items"),
 )
+_SHARED_FROM_USES = 4
+# Its meaning differs from event to event.
+_NEVER_SHARED = "amount"
 
 
-def field_table(schema: JsonSchema, definitions: JsonSchema) -> list[str]:
-    """Return the table's lines and a blank one. Nested fields are named by their path."""
+@dataclass(frozen=True, slots=True)
+class FieldRow:
+    """One field. A nested field is named by its path, such as `splits[].fee`."""
+
+    path: str
+    # `yes`, `no`, or a condition.
+    required: str
+    value: str
+    meaning: str
+
+    @property
+    def name(self) -> str:
+        return self.path.rpartition(".")[2]
+
+
+def list_fields(schema: JsonSchema, definitions: JsonSchema) -> list[FieldRow]:
     # The variants of a union repeat the fields that they share.
-    rows = dict.fromkeys(_rows(schema, definitions, prefix=""))
-    return ["| field | required | value |", "| --- | --- | --- |", *rows, ""]
+    return list(dict.fromkeys(_rows(schema, definitions, prefix="")))
 
 
-def _rows(schema: JsonSchema, definitions: JsonSchema, prefix: str, required: str = "yes") -> Iterator[str]:
+def find_shared(fields: Sequence[FieldRow]) -> dict[str, FieldRow]:
+    """Return, by name, the first use of each name's usual meaning, if enough fields have that meaning."""
+    uses = Counter((field.name, field.meaning) for field in fields if field.name != _NEVER_SHARED)
+    shared: dict[str, FieldRow] = {}
+    for (name, meaning), count in uses.most_common():
+        if count >= _SHARED_FROM_USES and name not in shared:
+            shared[name] = next(field for field in fields if (field.name, field.meaning) == (name, meaning))
+    return shared
+
+
+def shared_table(shared: Mapping[str, FieldRow]) -> list[str]:
+    """Return the lines of the table of shared fields, and a blank one."""
+    rows = [f"| `{name}` | {field.value} | {field.meaning} |" for name, field in sorted(shared.items())]
+    return ["| field | value | meaning |", "| --- | --- | --- |", *rows, ""]
+
+
+def field_table(fields: Iterable[FieldRow], shared: Mapping[str, FieldRow]) -> list[str]:
+    """Return a line that names the shared fields and a table of the others, each followed by a blank line."""
+    names = []
+    rows = []
+    for field in fields:
+        label = f"`{field.path}`"
+        if field.required == "no":
+            label += "?"
+        elif field.required != "yes":
+            label += f" ({field.required})"
+        if field.name in shared and shared[field.name].meaning == field.meaning:
+            names.append(label)
+        else:
+            rows.append(f"| {label} | {field.value} | {field.meaning} |")
+    lines = [f"Shared fields: {', '.join(names)}", ""] if names else []
+    if rows:
+        lines += ["| field | value | meaning |", "| --- | --- | --- |", *rows, ""]
+    return lines
+
+
+def _rows(
+    schema: JsonSchema, definitions: JsonSchema, prefix: str, required: str = "yes"
+) -> Iterator[FieldRow]:
     for name, declared in schema.get("properties", {}).items():
         field = _resolve(declared, definitions)
         is_required = required if name in schema.get("required", ()) else "no"
-        yield f"| `{prefix}{name}` | {is_required} | {_describe(field)} |"
+        yield FieldRow(prefix + name, is_required, _describe(field), declared["description"])
         yield from _rows(field, definitions, f"{prefix}{name}.")
         yield from _rows(_resolve(field.get("items", {}), definitions), definitions, f"{prefix}{name}[].")
         yield from _variant_rows(field, definitions, f"{prefix}{name}.")
 
 
-def _variant_rows(union: JsonSchema, definitions: JsonSchema, prefix: str) -> Iterator[str]:
+def _variant_rows(union: JsonSchema, definitions: JsonSchema, prefix: str) -> Iterator[FieldRow]:
     variants = [_resolve(variant, definitions) for variant in union.get("oneOf", ())]
-    types = [f"`{variant['properties']['type']['const']}`" for variant in variants]
+    tags = [variant["properties"]["type"] for variant in variants]
+    types = [f"`{tag['const']}`" for tag in tags]
     if types:
-        yield f"| `{prefix}type` | yes | {', '.join(types)} |"
+        yield FieldRow(f"{prefix}type", "yes", ", ".join(types), tags[0]["description"])
     for type_, variant in zip(types, variants, strict=True):
         fields = {name: field for name, field in variant["properties"].items() if name != "type"}
-        yield from _rows(variant | {"properties": fields}, definitions, prefix, f"if `type` is {type_}")
+        yield from _rows(variant | {"properties": fields}, definitions, prefix, f"for {type_}")
 
 
 def _resolve(schema: JsonSchema, definitions: JsonSchema) -> JsonSchema:

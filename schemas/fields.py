@@ -202,19 +202,35 @@ Moment = Annotated[
     PlainSerializer(format_rfc3339, return_type=str),
     WithJsonSchema(INSTANT_SCHEMA | {"pattern": _OUTGOING_TIME_PATTERN}),
 ]
-SealedToken = Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9_.-]+$", max_length=MAX_SEALED_LENGTH)]
+SealedToken = Annotated[
+    str,
+    Field(
+        strict=True,
+        pattern=r"^[A-Za-z0-9_.-]+$",
+        max_length=MAX_SEALED_LENGTH,
+        description="The request's secrets, as a compact JWE to Holdfast's encryption key.",
+    ),
+]
 # WebAuthn's `clientDataJSON.attestationObject` and `authenticatorData.clientDataJSON.signature`.
 _WebAuthnToken = Annotated[
     str, Field(strict=True, pattern=r"^[A-Za-z0-9_.-]+$", max_length=MAX_PASSKEY_LENGTH)
 ]
-NewPasskey = _WebAuthnToken
-PasskeySignature = Annotated[_WebAuthnToken | None, BeforeValidator(given)]
+NewPasskey = Annotated[
+    _WebAuthnToken,
+    Field(description="A passkey to register: WebAuthn's `clientDataJSON.attestationObject`, in base64url."),
+]
+PasskeySignature = Annotated[
+    _WebAuthnToken | None,
+    BeforeValidator(given),
+    Field(description="The signature of `sealed` by the seller's passkey, which the seller page adds."),
+]
 OneLine = Annotated[str, Field(strict=True), AfterValidator(_one_line)]
 Password = Annotated[
     SecretStr,
     # Plain: in JSON mode a strict SecretStr would refuse the SecretStr that this makes.
     PlainValidator(_password),
     WithJsonSchema({"type": "string", "minLength": MIN_PASSWORD_LENGTH, "maxLength": MAX_PASSWORD_LENGTH}),
+    Field(description="The seller's withdrawal password."),
 ]
 # JSON has arrays only: a list becomes the tuple that a frozen model keeps. Its items stay strict.
 JsonArray = Strict(strict=False)

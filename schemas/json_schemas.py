@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pydantic import BaseModel
 
+from schemas.descriptions import DescribedSchema
 from schemas.envelope import JSON_MEDIA_TYPE_PATTERN, OUR_SOURCE
 from schemas.fields import EXTERNAL_ID_PATTERN, INSTANT_SCHEMA, OWNER_ID_PATTERN
 from schemas.inbound import INBOUND
@@ -35,7 +36,6 @@ SEALED: Final[dict[str, type[BaseModel]]] = {
     "withdrawal.requested": SealedWithdrawal,
 }
 
-_CURRENCY = "`currency` is an ISO 4217 code of a currency that has a minor unit; `amount` is in that unit."
 _ONE_LINE = "contains no control characters or line breaks"
 _SEALED = "`sealed` decrypts with Holdfast's key; fields that appear both inside and outside it are equal."
 _SIGNED = "If the seller has a passkey, `passkey_signature` is its signature of `sealed`."
@@ -46,38 +46,23 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "The amounts of `splits` add up to `amount`; each `seller_id` appears once.",
         "A split's `fee` does not exceed its `amount`.",
         "`bank_reference` is unique among the shop's orders.",
-        "`protection_days` defaults to the shop's.",
         "`provider` and `provider_reference` are given together; the reference is unique for the provider.",
-        _CURRENCY,
     ),
     "bank.credited": (
-        "`statement_line` is unique among the bank's statement entries.",
         "If `bank_reference` names no order, `other_references` fund the only one that they name.",
-        _CURRENCY,
     ),
-    "bank.debited": (
-        "`statement_line` is unique among the bank's statement entries.",
-        f"`reason` {_ONE_LINE}.",
-        _CURRENCY,
-    ),
-    "bank.statement_closed": (
-        "`statement_id` is unique among the statements of the bank's account.",
-        "`from` and `to` are bank days, inclusive; the statement is dated `to`.",
-        ("`credits`, `debits` and `entries` are the sums and count of the entries with this `statement_id`."),
-        "Sums and balances are in the minor unit of `currency`; `opening` and `closing` may be below 0.",
-    ),
+    "bank.debited": (f"`reason` {_ONE_LINE}.",),
+    "bank.statement_closed": (),
     "provider.settled": (
-        "Each part of a settlement repeats all fields but `lines`; `line_id` is unique in the settlement.",
-        "A line's `net` is `gross` less `fee`.",
+        "Each part of a settlement repeats all fields but `lines`.",
         "`gross` is below 0 for a refund or chargeback, and above 0 for a payment or chargeback reversal.",
-        _CURRENCY,
     ),
     "seller.enrolled": (_SEALED, _SIGNED, _AFRESH),
     "seller.password_changed": (_SEALED, _SIGNED, _AFRESH),
     "seller.destination_removed": (_SEALED, _SIGNED),
     "seller.passkey_set": (_SEALED, _SIGNED, "The shop requires passkeys, or the seller has one already."),
     "seller.link_requested": (
-        "`link_id` is the SHA-256, in hexadecimal, of a new random token: 32 bytes in unpadded base64url.",
+        "The token is new and random: 32 bytes in unpadded base64url. `link_id` is the hash of that text.",
     ),
     "seller.verification_changed": (
         "`decided_at` is at most 5 minutes in the future, and earlier than `valid_until`.",
@@ -88,7 +73,6 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         _SEALED,
         _SIGNED,
         "`day` is absent for `daily`, 1 (Monday) to 7 for `weekly`, and 1 to 31 for `monthly`.",
-        "`currency` is an ISO 4217 code of a currency that has a minor unit.",
     ),
     "seller.schedule_cancelled": (),
     "seller.reset_requested": (
@@ -98,15 +82,14 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     "withdrawal.requested": (
         "`sealed` is required. Only the runs that Holdfast sends for a schedule have `schedule_id` instead.",
         _SEALED,
-        _CURRENCY,
     ),
     "dispute.opened": (
         f"`reason` {_ONE_LINE}.",
-        "Each seller in `seller_ids` appears once and belongs to the order. The default is all of them.",
+        "Each seller in `seller_ids` appears once and belongs to the order.",
     ),
     "dispute.resolved": (
         "Each `seller_id` in `refunds` appears once.",
-        "No amount exceeds what is held for that seller. Sellers keep the rest, so `refunds` may be empty.",
+        "No amount exceeds what is held for that seller.",
     ),
     "refund.requested": (
         "Each `seller_id` in `refunds` appears once.",
@@ -139,7 +122,6 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     "balance.requested": ("`as_of` is not in the future.", _PAGED),
     "statement.requested": (
         f"`to` is later than `from`, by {MAX_STATEMENT_DAYS} days at most.",
-        "Without `currency`, each currency is paged separately.",
         _PAGED,
     ),
     "order.status_requested": (),
@@ -148,7 +130,7 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
 }
 _OF_EVERY_INBOUND: Final = (
     "No JSON object has duplicate keys. The event is at most 64 KiB.",
-    "Integers are written without a fraction or exponent.",
+    "Integers are written without a fraction or exponent. A `currency` must have a minor unit.",
     "It is signed: see the headers `webhook-id` (equal to `id`), `webhook-timestamp`, `webhook-signature`.",
 )
 _OF_EVERY_SEALED: Final = (
@@ -156,6 +138,21 @@ _OF_EVERY_SEALED: Final = (
     "Password length is counted in Unicode code points after NFC.",
     "An IBAN has valid check digits; a `holder_name` " + _ONE_LINE + ".",
 )
+_ATTRIBUTES: Final = {
+    "specversion": "The version of CloudEvents.",
+    "id": "The event's id. A repeat has the same, so deduplicate by it.",
+    "source": "The sender: a shop, a bank or Holdfast.",
+    "type": "The event's type, which determines the fields of `data`.",
+    "time": "When the sender made the event. It does not order events.",
+    "datacontenttype": "The media type of `data`.",
+    "traceparent": "W3C Trace Context; optional.",
+    "data": "The fields of this type of event.",
+}
+
+
+def describe_attributes(attributes: dict[str, JsonSchema]) -> dict[str, JsonSchema]:
+    """Add its description to each of these CloudEvents attributes, unless it has one."""
+    return {name: {"description": _ATTRIBUTES[name], **schema} for name, schema in attributes.items()}
 
 
 def event_schema(type_: str) -> JsonSchema:
@@ -167,24 +164,26 @@ def event_schema(type_: str) -> JsonSchema:
     """
     inbound = type_ in INBOUND
     data, definitions = data_schema(type_)
+    media_type = (
+        {"type": "string", "pattern": JSON_MEDIA_TYPE_PATTERN} if inbound else {"const": "application/json"}
+    )
+    attributes: dict[str, JsonSchema] = {
+        "specversion": {"const": "1.0"},
+        "id": {"type": "string", "pattern": EXTERNAL_ID_PATTERN},
+        "source": _source(type_),
+        "type": {"const": type_},
+        "time": INSTANT_SCHEMA,
+        "datacontenttype": media_type,
+        "traceparent": {"type": "string"},
+        "data": data,
+    }
     schema: JsonSchema = {
         "$schema": DIALECT,
         "$id": f"urn:holdfast:event:{type_}",
         "title": type_,
         "description": describe_event(type_),
         "type": "object",
-        "properties": {
-            "specversion": {"const": "1.0"},
-            "id": {"type": "string", "pattern": EXTERNAL_ID_PATTERN},
-            "source": _source(type_),
-            "type": {"const": type_},
-            "time": INSTANT_SCHEMA,
-            "datacontenttype": {"type": "string", "pattern": JSON_MEDIA_TYPE_PATTERN}
-            if inbound
-            else {"const": "application/json"},
-            "traceparent": {"type": "string", "description": "W3C Trace Context; optional."},
-            "data": data,
-        },
+        "properties": describe_attributes(attributes),
         "required": ["specversion", "id", "source", "type", "data"]
         + ([] if inbound else ["time", "datacontenttype"]),
         # CloudEvents 1.0, 3.1: extension attributes are allowed, under such names.
@@ -239,7 +238,7 @@ def schema_of(
     model: type[BaseModel], *, refuse_unknown: bool, refer_to: str = "#/$defs/"
 ) -> tuple[JsonSchema, dict[str, JsonSchema]]:
     """Return a model's schema, and the definitions that it refers to under that prefix."""
-    made = model.model_json_schema(ref_template=refer_to + "{model}")
+    made = model.model_json_schema(ref_template=refer_to + "{model}", schema_generator=DescribedSchema)
     definitions = {name: _plain(part, refuse_unknown) for name, part in made.pop("$defs", {}).items()}
     made.pop("description", None)
     return _plain(made, refuse_unknown), definitions

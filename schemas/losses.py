@@ -7,15 +7,17 @@ from pydantic import model_validator
 
 from schemas.disputes import refuse_repeats
 from schemas.event_data import EventData, Strict
-from schemas.fields import MAX_SPLITS, AmountMinor, ExternalId, JsonArray
+from schemas.fields import MAX_SPLITS, AmountMinor, JsonArray
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import StrictLossId, StrictOrderId, StrictSellerId
 
 
 class LossShare(Strict):
-    """The most that one seller bears of a loss, before commission, in minor units."""
+    """One seller's part of a card loss."""
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     amount: AmountMinor
+    """The most that this seller bears, before commission."""
 
 
 class LossAssigned(EventData):
@@ -38,9 +40,10 @@ class LossAssigned(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    loss_id: ExternalId
-    order_id: ExternalId
+    loss_id: StrictLossId
+    order_id: StrictOrderId
     shares: Annotated[tuple[LossShare, ...], Len(1, MAX_SPLITS), JsonArray]
+    """The sellers who bear the loss."""
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:
@@ -57,5 +60,5 @@ class LossWithdrawn(EventData):
     REJECTED: ClassVar[str | None] = "loss.rejected"
     HANDLING: ClassVar[Handling] = LossAssigned.HANDLING
 
-    loss_id: ExternalId
-    order_id: ExternalId
+    loss_id: StrictLossId
+    order_id: StrictOrderId

@@ -11,8 +11,6 @@ from schemas.event_data import EventData
 from schemas.fields import (
     MAX_SPLITS,
     AmountMinor,
-    CurrencyCode,
-    ExternalId,
     Instant,
     JsonArray,
     OwnerId,
@@ -21,6 +19,7 @@ from schemas.fields import (
 )
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 from schemas.losses import LossShare
+from schemas.shared_fields import StrictCaseId, StrictCurrency
 
 OUTCOMES_OF_KIND: Final = {
     "refund": ("refunded", "failed"),
@@ -30,11 +29,7 @@ OUTCOMES_OF_KIND: Final = {
 
 
 class NoticeReported(EventData):
-    """One webhook about a case: a refund, an inquiry or a dispute of a card payment.
-
-    `case_id` and `occurred_at` are the provider's. `shares` say whose items the `amount` concerns. Without
-    them, the case keeps the sellers of its earlier notices.
-    """
+    """One provider notification about a refund, an inquiry or a dispute of a card payment."""
 
     TYPE: ClassVar[str] = "notice.reported"
     SCOPE: ClassVar[str | None] = "orders"
@@ -51,16 +46,23 @@ class NoticeReported(EventData):
     )
 
     provider: OwnerId
+    """The provider's registered name."""
     provider_reference: ProviderReference
-    case_id: ExternalId
+    """The provider's id of the payment, as in `order.paid`."""
+    case_id: StrictCaseId
     kind: Literal["refund", "inquiry", "dispute"]
+    """What the notification is about."""
     outcome: Literal["open", "ended", "lost", "won", "refunded", "failed"]
+    """Its state at the provider."""
     amount: AmountMinor
-    currency: CurrencyCode
+    """The amount that is refunded or disputed."""
+    currency: StrictCurrency
     occurred_at: Instant
+    """When it happened, by the provider's clock."""
     shares: Annotated[
         Annotated[tuple[LossShare, ...], Len(1, MAX_SPLITS), JsonArray] | None, BeforeValidator(given)
     ] = None
+    """Whose items `amount` concerns. Without it, the sellers of earlier notices with this `case_id` stay."""
 
     @model_validator(mode="after")
     def _fields_agree(self) -> Self:

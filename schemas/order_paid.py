@@ -13,8 +13,6 @@ from schemas.fields import (
     MAX_SPLITS,
     AmountMinor,
     BankReference,
-    CurrencyCode,
-    ExternalId,
     Instant,
     JsonArray,
     OwnerId,
@@ -23,16 +21,19 @@ from schemas.fields import (
     given,
 )
 from schemas.handling import Blocks, Handling, ReplayKind
+from schemas.shared_fields import StrictBuyerId, StrictCurrency, StrictOrderId, StrictSellerId
 
 
 class Split(Strict):
-    """One seller's share. `fee` is the shop's commission on all of it, and replaces the shop's rate."""
+    """One seller's share of an order."""
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     amount: AmountMinor
+    """The seller's share of the order's amount, before commission."""
     fee: Annotated[
         Annotated[int, Field(strict=True, ge=0, le=MAX_AMOUNT_MINOR)] | None, BeforeValidator(given)
     ] = None
+    """The shop's commission on all of the share. It replaces the shop's rate."""
 
     @model_validator(mode="after")
     def _fee_is_within_the_amount(self) -> Self:
@@ -42,7 +43,7 @@ class Split(Strict):
 
 
 class OrderPaid(EventData):
-    """Amounts are minor units; the splits add up to the amount, each seller once."""
+    """A buyer has placed an order. Holdfast holds each seller's share for the protection period."""
 
     TYPE: ClassVar[str] = "order.paid"
     SCOPE: ClassVar[str | None] = "orders"
@@ -57,17 +58,23 @@ class OrderPaid(EventData):
         replay=ReplayKind.INFLOW,
     )
 
-    order_id: ExternalId
-    buyer_id: ExternalId
+    order_id: StrictOrderId
+    buyer_id: StrictBuyerId
     amount: AmountMinor
-    currency: CurrencyCode
+    """The order's total."""
+    currency: StrictCurrency
     paid_at: Instant
+    """When the buyer paid, by the shop's records. It does not start the protection period."""
     bank_reference: BankReference
+    """The reference by which the buyer's transfer is matched to this order."""
     splits: Annotated[tuple[Split, ...], Len(1, MAX_SPLITS), JsonArray]
+    """The sellers' shares."""
     protection_days: Annotated[ProtectionDays | None, BeforeValidator(given)] = None
-    # For a card payment: the provider's registered name, and its id of the payment.
+    """The length of the protection period. The default is the shop's."""
     provider: Annotated[OwnerId | None, BeforeValidator(given)] = None
+    """For a card payment, the provider's registered name."""
     provider_reference: Annotated[ProviderReference | None, BeforeValidator(given)] = None
+    """For a card payment, the provider's id of the payment."""
 
     @model_validator(mode="after")
     def _provider_has_its_reference(self) -> Self:

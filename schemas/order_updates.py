@@ -9,10 +9,11 @@ from schemas.disputes import refuse_repeats
 from schemas.event_data import EventData
 from schemas.fields import MAX_SPLITS, ExternalId, Instant, JsonArray, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import StrictOrderId
 
 
 class OrderDelivered(EventData):
-    """The buyer has received all the goods of `seller_ids`, by default of all sellers."""
+    """The buyer has received all the goods of `seller_ids`."""
 
     TYPE: ClassVar[str] = "order.delivered"
     SCOPE: ClassVar[str | None] = "orders"
@@ -27,10 +28,11 @@ class OrderDelivered(EventData):
         replay=ReplayKind.FACT,
     )
 
-    order_id: ExternalId
+    order_id: StrictOrderId
     seller_ids: Annotated[
         Annotated[tuple[ExternalId, ...], Len(1, MAX_SPLITS), JsonArray] | None, BeforeValidator(given)
     ] = None
+    """The sellers whose goods have arrived. The default is all."""
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:
@@ -39,11 +41,7 @@ class OrderDelivered(EventData):
 
 
 class OrderPostponed(EventData):
-    """
-    The goods of `seller_ids`, by default of all sellers, will arrive later: a pre-order, or a delay.
-
-    `deliver_by` becomes the deadline of their delivery. The date only moves later.
-    """
+    """The goods of `seller_ids` will arrive later: a pre-order, or a delay."""
 
     TYPE: ClassVar[str] = "order.postponed"
     SCOPE: ClassVar[str | None] = "orders"
@@ -58,11 +56,13 @@ class OrderPostponed(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    order_id: ExternalId
+    order_id: StrictOrderId
     deliver_by: Instant
+    """The new deadline of the delivery. A deadline only moves later."""
     seller_ids: Annotated[
         Annotated[tuple[ExternalId, ...], Len(1, MAX_SPLITS), JsonArray] | None, BeforeValidator(given)
     ] = None
+    """The sellers whose goods arrive later. The default is all."""
 
     @model_validator(mode="after")
     def _each_seller_once(self) -> Self:
@@ -86,4 +86,4 @@ class OrderCancelled(EventData):
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
-    order_id: ExternalId
+    order_id: StrictOrderId

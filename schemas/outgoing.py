@@ -1,7 +1,7 @@
 """
 The events that Holdfast publishes, one model a type. Readers ignore fields that they do not know.
 
-`reply_only` marks an event that answers a request but reports no change. The unit of work sets `sequence`.
+The unit of work sets `sequence`.
 """
 
 from collections.abc import Sequence
@@ -24,131 +24,172 @@ from schemas.answers import (
 )
 from schemas.fields import Moment
 from schemas.outgoing_data import OutgoingData
+from schemas.shared_fields import (
+    AnsweredEventId,
+    AskedAgainBy,
+    CaseId,
+    CreditId,
+    Currency,
+    DestinationId,
+    DisputeId,
+    EndToEndId,
+    Funded,
+    HoldId,
+    LossId,
+    OrderId,
+    Owed,
+    ProviderRefund,
+    RefundId,
+    RejectionDetail,
+    RejectionReason,
+    ReleaseAt,
+    ReplyOnly,
+    ScheduleId,
+    SellerId,
+    SequenceNumber,
+    ShopId,
+    WithdrawalId,
+)
 
 
 class HeldPart(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
-    hold_id: str
-    seller_id: str
+    hold_id: HoldId
+    seller_id: SellerId
     amount: int
-    currency: str
+    """What the hold holds, before commission."""
+    currency: Currency
 
 
 class OrderHeld(OutgoingData):
-    """The order's money is held. A delivery or a later funding can move `release_at`, with `hold.scheduled`.
-
-    With `requires_delivery`, no hold is released before its `order.delivered`, and `release_at` assumes a
-    delivery at the deadline.
-    """
+    """The order's money is held. A delivery or a funding can move `release_at`, with `hold.scheduled`."""
 
     TYPE: ClassVar[str] = "order.held"
-    order_id: str
-    event_id: str
+    order_id: OrderId
+    event_id: AnsweredEventId
     protection_days: int
-    release_at: Moment
-    funded: bool
+    """The length of the protection period."""
+    release_at: ReleaseAt
+    funded: Funded
     holds: tuple[HeldPart, ...]
+    """One hold for each seller."""
     requires_delivery: bool | None = None
-    asked_again_by: str | None = None
-    reply_only: bool | None = None
+    """
+    True if no hold is released before its `order.delivered`. `release_at` then assumes a delivery at the
+    deadline.
+    """
+    asked_again_by: AskedAgainBy | None = None
+    reply_only: ReplyOnly | None = None
 
 
 class OrderFunded(OutgoingData):
-    """The order is funded.
-
-    `credited` is present if the bank credited a different amount, or if a payment provider has reversed only
-    some of its deductions, or the shop bears or has declared as refunds only some of them.
-    """
+    """The order is funded."""
 
     TYPE: ClassVar[str] = "order.funded"
-    order_id: str
+    order_id: OrderId
     amount: int
+    """The order's amount."""
     credited: int | None = None
-    currency: str
+    """
+    Present if the bank credited a different amount, or if a provider has reversed only some of its
+    deductions, or the shop bears or has declared as refunds only some of them.
+    """
+    currency: Currency
     booked_at: Moment
-    sequence: int | None = None
+    """When the money was booked."""
+    sequence: SequenceNumber | None = None
 
 
 class OrderUnfunded(OutgoingData):
-    """The bank reversed `amount` of the order's credit; `remaining` is still funded.
-
-    `reason` is the bank's reason, the kind of the provider's line, or `loss_assigned` if sellers take a loss
-    over from the shop.
-    """
+    """Some or all of the order's funding was reversed."""
 
     TYPE: ClassVar[str] = "order.unfunded"
-    order_id: str
+    order_id: OrderId
     amount: int
+    """What was reversed."""
     remaining: int
-    currency: str
+    """What is still funded."""
+    currency: Currency
     booked_at: Moment
+    """When the reversal was booked."""
     reason: str
-    sequence: int | None = None
+    """
+    The bank's reason, the kind of the provider's report row, `match_undone` if operators have undone the
+    credit's match, or `loss_assigned` if sellers take a loss over from the shop.
+    """
+    sequence: SequenceNumber | None = None
 
 
 class OrderPaymentDiffers(OutgoingData):
-    """A credit with the order's reference arrived, but its `amount` differs from `expected`.
-
-    It is sent once per credit.
-    """
+    """A credit with the order's reference has another amount. This is sent once per credit."""
 
     TYPE: ClassVar[str] = "order.payment_differs"
-    order_id: str
+    order_id: OrderId
     amount: int
+    """The credit's amount."""
     expected: int
-    currency: str
+    """The amount that was expected."""
+    currency: Currency
 
 
 class OrderSurplusChanged(OutgoingData):
-    """A card order's buyer has now paid `surplus` above its amount, by the provider's reports; it can be 0.
+    """
+    By the provider's reports, a card order's buyer has paid more than its amount.
 
-    It is a total, so the greatest `sequence` counts. Refund it at the provider, without `refund.requested`.
+    Refund that at the provider, without `refund.requested`.
     """
 
     TYPE: ClassVar[str] = "order.surplus_changed"
-    order_id: str
+    order_id: OrderId
     surplus: int
-    currency: str
-    sequence: int | None = None
+    """The total above the order's amount, which can be 0. The greatest `sequence` counts."""
+    currency: Currency
+    sequence: SequenceNumber | None = None
 
 
 class OrderRejected(OutgoingData):
     TYPE: ClassVar[str] = "order.rejected"
-    order_id: str
-    event_id: str
-    reason: str
-    detail: str
-    asked_again_by: str | None = None
-    reply_only: bool | None = None
+    order_id: OrderId
+    event_id: AnsweredEventId
+    reason: RejectionReason
+    detail: RejectionDetail
+    asked_again_by: AskedAgainBy | None = None
+    reply_only: ReplyOnly | None = None
 
 
 class HoldReleased(OutgoingData):
-    """`amount` became withdrawable, `fee` was deducted, and `debt_paid` (if any) repaid the seller's debt.
+    """
+    A hold's money is the seller's.
 
-    Together they equal the held amount, less refunds and bank reversals (`taken_back`, if any).
+    `amount`, `fee` and `debt_paid` add up to the held amount, less refunds and `taken_back`.
     """
 
     TYPE: ClassVar[str] = "hold.released"
-    hold_id: str
-    order_id: str
-    seller_id: str
+    hold_id: HoldId
+    order_id: OrderId
+    seller_id: SellerId
     amount: int
+    """What became withdrawable."""
     fee: int
+    """The shop's commission."""
     debt_paid: int | None = None
+    """What repaid the seller's debt."""
     taken_back: int | None = None
-    currency: str
+    """What chargebacks took from the hold before its release."""
+    currency: Currency
     released_at: Moment
+    """When the hold was released."""
 
 
 class _Answer(OutgoingData):
-    """`event_id` is the event being answered; `asked_again_by` is a later event with the same request."""
+    """The answer to a request."""
 
-    event_id: str
-    reason: str | None = None
-    detail: str | None = None
-    asked_again_by: str | None = None
-    reply_only: bool | None = None
-    sequence: int | None = None
+    event_id: AnsweredEventId
+    reason: RejectionReason | None = None
+    detail: RejectionDetail | None = None
+    asked_again_by: AskedAgainBy | None = None
+    reply_only: ReplyOnly | None = None
+    sequence: SequenceNumber | None = None
 
 
 SellerChange = Literal[
@@ -164,130 +205,138 @@ SellerChange = Literal[
 
 
 class SellerAccepted(_Answer):
-    """`change` is what took effect, with the `destination_id` or `schedule_id` that it concerns.
-
-    `enrolled` sets the password, for the first time or after a reset, and adds the destination.
-    `has_new_passkey` is present if the request registered a passkey: notify the seller of that.
-    """
+    """A seller's request has taken effect."""
 
     TYPE: ClassVar[str] = "seller.accepted"
-    seller_id: str
+    seller_id: SellerId
     change: SellerChange | None = None
-    destination_id: str | None = None
-    schedule_id: str | None = None
+    """
+    What took effect. `enrolled` sets the password, for the first time or after a reset, and adds the
+    destination.
+    """
+    destination_id: DestinationId | None = None
+    schedule_id: ScheduleId | None = None
     has_new_passkey: bool | None = None
+    """True if the request registered a passkey. Notify the seller of that."""
 
 
 class SellerDebited(OutgoingData):
-    """Money was clawed back from a seller, after a chargeback, by operators or for a refund (`cause`).
-
-    `taken` is the part of `amount` deducted from the withdrawable balance; `owed` is the seller's total debt
-    afterwards. The shop gave back `fee_returned` of its commission in addition; `amount` can then be 0.
-    With `provider_refund`, the `chargeback` is a card refund that the shop has not declared, and sellers'
-    totals count it under `refunds`.
-    """
+    """Money was clawed back from a seller."""
 
     TYPE: ClassVar[str] = "seller.debited"
-    seller_id: str
+    seller_id: SellerId
     amount: int
+    """What the seller bears. It can be 0 beside `fee_returned`."""
     taken: int
-    owed: int
-    currency: str
+    """The part of `amount` that came from the withdrawable balance. The rest is debt."""
+    owed: Owed
+    currency: Currency
     cause: Literal["chargeback", "claim", "refund"]
-    order_id: str | None = None
+    """A chargeback, an operators' clawback (`claim`), or a refund after the release."""
+    order_id: OrderId | None = None
     fee_returned: int | None = None
-    provider_refund: bool | None = None
+    """The commission that the shop gave back, in addition to `amount`."""
+    provider_refund: ProviderRefund | None = None
 
 
 class SellerDebitReversed(OutgoingData):
-    """A debit was reversed. `debt_paid` (if any) reduced the seller's debt; the rest became withdrawable.
+    """
+    A debit of a seller, or a `hold.reduced`, was reversed.
 
-    The shop got `fee_restored` as commission in addition; `amount` can then be 0. `provider_refund` is as
-    in the `seller.debited` or `hold.reduced` that is reversed. If a refund has named a `fee`, only the sum of
-    `amount` and `fee_restored` need equal the debit's.
+    If a refund has named a `fee`, only the sum of `amount` and `fee_restored` need equal the debit's.
     """
 
     TYPE: ClassVar[str] = "seller.debit_reversed"
-    seller_id: str
+    seller_id: SellerId
     amount: int
-    owed: int
-    currency: str
-    order_id: str | None = None
+    """What the seller gets back. It can be 0 beside `fee_restored`."""
+    owed: Owed
+    currency: Currency
+    order_id: OrderId | None = None
     debt_paid: int | None = None
+    """The part of `amount` that reduced the seller's debt. The rest became withdrawable."""
     fee_restored: int | None = None
-    provider_refund: bool | None = None
+    """The commission that the shop got back, in addition to `amount`."""
+    provider_refund: ProviderRefund | None = None
 
 
 class SellerDebtPaid(OutgoingData):
-    """Incoming money repaid `amount` of the seller's debt.
-
-    `order_id` is present if it came from a release, and absent for a returned payout, repayment or credit.
-    With `by_transfer`, the seller paid from a bank account, and the withdrawable balance is unchanged.
-    """
+    """Incoming money repaid some of the seller's debt."""
 
     TYPE: ClassVar[str] = "seller.debt_paid"
-    seller_id: str
+    seller_id: SellerId
     amount: int
-    owed: int
-    currency: str
+    """What was repaid."""
+    owed: Owed
+    currency: Currency
     order_id: str | None = None
+    """The order, if the money came from a release. Absent for a returned payout, repayment or credit."""
     by_transfer: bool | None = None
+    """True if the seller paid from a bank account, so the withdrawable balance is unchanged."""
 
 
 class SellerDebtIncurred(OutgoingData):
-    """A payout exceeded what was withdrawable by `amount`, or the bank reversed a repayment of `amount`.
+    """
+    A payout exceeded what was withdrawable, or the bank reversed a seller's repayment.
 
-    Such a payout was imported after a restore, or paid after being declared failed; its own events report its
-    full amount. A reversed repayment has `by_transfer`. `owed` is the seller's total debt from now on.
+    Such a payout was imported after a restore, or paid after being declared failed. Its own events report its
+    full amount.
     """
 
     TYPE: ClassVar[str] = "seller.debt_incurred"
-    seller_id: str
+    seller_id: SellerId
     amount: int
-    owed: int
-    currency: str
+    """The new debt."""
+    owed: Owed
+    currency: Currency
     by_transfer: bool | None = None
+    """True for a reversed repayment."""
 
 
 class SellerCredited(OutgoingData):
     """
-    The seller received `amount` of what was missing when the payout of `withdrawal_id` came back.
+    The seller received some of what was missing when a payout came back.
 
     It becomes withdrawable; where it pays a debt first, `seller.debt_paid` follows.
     """
 
     TYPE: ClassVar[str] = "seller.credited"
-    seller_id: str
+    seller_id: SellerId
     amount: int
-    currency: str
-    withdrawal_id: str
+    """What the seller received."""
+    currency: Currency
+    withdrawal_id: WithdrawalId
 
 
 class SellerRejected(_Answer):
     TYPE: ClassVar[str] = "seller.rejected"
-    seller_id: str
+    seller_id: SellerId
 
 
 class SellerLinkCreated(OutgoingData):
-    """The link opens the seller page until `expires_at`; `event_id` is the request."""
+    """The link opens the seller page."""
 
     TYPE: ClassVar[str] = "seller.link_created"
     link_id: str
-    seller_id: str
-    event_id: str
+    """The request's `link_id`."""
+    seller_id: SellerId
+    event_id: AnsweredEventId
     expires_at: Moment
+    """When the link stops working."""
 
 
 class SellerResetPending(OutgoingData):
-    """A seller asks for a password reset, which operators can approve until `expires_at`.
+    """
+    A seller asks for a password reset, which operators must approve.
 
     Confirm the seller's identity, and not by their login with you. Then give the operators the result.
     """
 
     TYPE: ClassVar[str] = "seller.reset_pending"
-    seller_id: str
-    event_id: str
+    seller_id: SellerId
+    event_id: AnsweredEventId
     expires_at: Moment
+    """Until when operators can approve the request."""
 
 
 class FreezeReason(StrEnum):
@@ -302,9 +351,10 @@ class SellerFrozen(OutgoingData):
     """The seller still receives money, but payouts are blocked."""
 
     TYPE: ClassVar[str] = "seller.frozen"
-    seller_id: str
+    seller_id: SellerId
     reason: FreezeReason
-    sequence: int | None = None
+    """The reason for the freeze."""
+    sequence: SequenceNumber | None = None
 
 
 class SellerUnfrozen(SellerFrozen):
@@ -315,67 +365,78 @@ class SellerErased(OutgoingData):
     """The seller's password and destinations are removed, and their requests are rejected."""
 
     TYPE: ClassVar[str] = "seller.erased"
-    seller_id: str
-    sequence: int | None = None
+    seller_id: SellerId
+    sequence: SequenceNumber | None = None
 
 
 class SellerPayoutProposed(OutgoingData):
     """Operators propose to pay out the balance of a closed shop's seller, after an objection period."""
 
     TYPE: ClassVar[str] = "seller.payout_proposed"
-    seller_id: str
+    seller_id: SellerId
     amount: int
-    currency: str
+    """The amount to pay out."""
+    currency: Currency
     not_before: Moment
-    # The masked number of an account that operators registered; absent for one that the seller enrolled.
+    """The end of the objection period."""
     account: str | None = None
+    """The masked number of an account that operators registered. Absent for one that the seller enrolled."""
 
 
 class SellerScheduleEnded(OutgoingData):
     """The schedule has no further runs. One that is already accepted or pending continues."""
 
     TYPE: ClassVar[str] = "seller.schedule_ended"
-    schedule_id: str
-    seller_id: str
+    schedule_id: ScheduleId
+    seller_id: SellerId
     reason: str
+    """
+    `cancelled`, `replaced`, `password_changed`, `destination_removed`, `destination_closed`, `payout_failed`,
+    `payout_rejected` or `seller_erased`.
+    """
 
 
 class ShopClosing(OutgoingData):
     """New orders are rejected with `shop_suspended`; withdrawals and everything else continue."""
 
     TYPE: ClassVar[str] = "shop.closing"
-    shop_id: str
+    shop_id: ShopId
 
 
 class ShopDepositNeeded(OutgoingData):
-    """Work waits for the shop's platform balance, and a deposit of `amount` lets all of it continue.
+    """
+    Work waits for the shop's platform balance.
 
-    It is sent whenever that amount rises, and replaces earlier ones. New commission lowers the amount.
+    This is sent whenever `amount` rises, and replaces earlier ones.
     """
 
     TYPE: ClassVar[str] = "shop.deposit_needed"
-    shop_id: str
+    shop_id: ShopId
     amount: int
-    currency: str
-    sequence: int | None = None
+    """The deposit that lets all of that work continue. New commission lowers it."""
+    currency: Currency
+    sequence: SequenceNumber | None = None
 
 
 class WithdrawalAccepted(_Answer):
+    """The money is reserved for the payout. `payout.*` events follow."""
+
     TYPE: ClassVar[str] = "withdrawal.accepted"
-    withdrawal_id: str
-    # Absent only where the request was too broken to read them.
-    seller_id: str | None = None
+    withdrawal_id: WithdrawalId
+    seller_id: SellerId | None = None
     amount: int | None = None
-    currency: str | None = None
-    # Present for a run of a payout schedule.
-    schedule_id: str | None = None
+    """The requested amount. Absent if the request was unreadable, like `seller_id` and `currency`."""
+    currency: Currency | None = None
+    schedule_id: ScheduleId | None = None
+    """Present for a scheduled payout."""
 
 
 class WithdrawalPending(WithdrawalAccepted):
-    """The money is reserved. The withdrawal continues at `until`, or without it after manual review."""
+    """The money is reserved, and the withdrawal waits."""
 
     TYPE: ClassVar[str] = "withdrawal.pending"
     until: Moment | None = None
+    """When it continues automatically. Absent if it needs manual review."""
 
 
 class WithdrawalRejected(WithdrawalAccepted):
@@ -383,126 +444,134 @@ class WithdrawalRejected(WithdrawalAccepted):
 
 
 class PayoutSubmitted(OutgoingData):
+    """The bank connector has accepted the transfer."""
+
     TYPE: ClassVar[str] = "payout.submitted"
-    withdrawal_id: str
-    seller_id: str
+    withdrawal_id: WithdrawalId
+    seller_id: SellerId
     amount: int
-    currency: str
-    end_to_end_id: str
+    """The payout's amount, or in `payout.returned` what came back."""
+    currency: Currency
+    end_to_end_id: EndToEndId
     reason: str | None = None
-    sequence: int | None = None
+    """The code for a failure or return, usually the bank's."""
+    sequence: SequenceNumber | None = None
 
 
 class PayoutSettled(PayoutSubmitted):
+    """The bank has paid the seller."""
+
     TYPE: ClassVar[str] = "payout.settled"
 
 
 class PayoutFailed(PayoutSubmitted):
-    """The payout was not made, and its money is available again.
+    """
+    The payout was not made, and its money is available again.
 
-    `reason` is the bank's code, or why Holdfast cancelled the payout before it left: `cancelled` (by
-    operators), `destination_removed`, `name_mismatch` or `insufficient_funds` (it pays a debt).
+    If Holdfast cancelled it before it left, `reason` is `cancelled` (by operators), `destination_removed`,
+    `name_mismatch` or `insufficient_funds` (it pays a debt).
     """
 
     TYPE: ClassVar[str] = "payout.failed"
 
 
 class PayoutReturned(PayoutSubmitted):
-    """`amount` was returned. `sent` is the amount originally paid out, present if it was larger."""
+    """The payout has come back, and its money is the seller's again."""
 
     TYPE: ClassVar[str] = "payout.returned"
     sent: int | None = None
+    """The amount that was paid out, if that was larger."""
 
 
 class HoldFrozen(OutgoingData):
-    """`amount` is frozen by a dispute."""
+    """A dispute has frozen a hold."""
 
     TYPE: ClassVar[str] = "hold.frozen"
-    hold_id: str
-    order_id: str
-    seller_id: str
+    hold_id: HoldId
+    order_id: OrderId
+    seller_id: SellerId
     amount: int
-    currency: str
-    dispute_id: str | None = None
-    refund_id: str | None = None
+    """What is left of the hold, or in `hold.refunded` the refunded part."""
+    currency: Currency
+    dispute_id: DisputeId | None = None
+    refund_id: RefundId | None = None
 
 
 class HoldUnfrozen(HoldFrozen):
-    """`amount` is no longer frozen by the dispute."""
+    """The dispute no longer freezes the hold."""
 
     TYPE: ClassVar[str] = "hold.unfrozen"
 
 
 class HoldRefunded(HoldFrozen):
-    """`amount` was deducted for the buyer, because of `dispute_id` or `refund_id`.
+    """
+    Money was deducted for the buyer, because of `dispute_id` or `refund_id`.
 
-    With `after_release`, nothing was held any more, and `seller.debited` reports the seller's part. With
-    `by_operators`, operators have decided it. You make a card order's refund at the provider, unless the
-    buyer has that money already: by a short capture, an earlier refund there, or a chargeback.
+    You make a card order's refund at the provider, unless the buyer has that money already: by a short
+    capture, an earlier refund there, or a chargeback.
     """
 
     TYPE: ClassVar[str] = "hold.refunded"
     after_release: bool | None = None
+    """True if nothing was held any more. `seller.debited` then reports the seller's part."""
     by_operators: bool | None = None
+    """True if operators have decided it."""
 
 
 class HoldReduced(OutgoingData):
-    """A chargeback took `amount` from this hold. Released money gets `seller.debited` instead.
-
-    With `provider_refund`, it is a card refund that the shop has not declared, and sellers' totals count it
-    under `refunds`.
-    """
+    """A chargeback took money from this hold. Released money gets `seller.debited` instead."""
 
     TYPE: ClassVar[str] = "hold.reduced"
-    hold_id: str
-    order_id: str
-    seller_id: str
+    hold_id: HoldId
+    order_id: OrderId
+    seller_id: SellerId
     amount: int
-    currency: str
-    provider_refund: bool | None = None
+    """By how much the hold changes."""
+    currency: Currency
+    provider_refund: ProviderRefund | None = None
 
 
 class HoldRestored(HoldReduced):
-    """One `hold.reduced` is reversed or operators take back a refund, and `amount` is held again.
+    """
+    One `hold.reduced` is reversed or operators take back a refund, and `amount` is held again.
 
-    If the hold was released meanwhile, the shop gets `seller.debit_reversed` instead. `provider_refund` is as
-    in the `hold.reduced`.
+    If the hold was released meanwhile, the shop gets `seller.debit_reversed` instead.
     """
 
     TYPE: ClassVar[str] = "hold.restored"
 
 
 class DisputeAccepted(_Answer):
-    """`change` is what happened to the dispute. For a notice's freeze, `event_id` is this event's own id.
-
-    After a resolution, `warning` names the sellers whose money stays held until their `order.delivered`.
-    With `by_operators`, operators have resolved it, and `event_id` is not one of yours.
-    """
+    """A dispute is opened or resolved. For a notice's freeze, `event_id` is this event's own id."""
 
     TYPE: ClassVar[str] = "dispute.accepted"
-    dispute_id: str
-    order_id: str | None = None
+    dispute_id: DisputeId
+    order_id: OrderId | None = None
     change: Literal["opened", "resolved"] | None = None
+    """What happened to the dispute."""
     warning: str | None = None
+    """After a resolution, names the sellers whose money stays held until their `order.delivered`."""
     by_operators: bool | None = None
+    """True if operators have resolved it. `event_id` is then not one of yours."""
 
 
 class DisputeRejected(_Answer):
     TYPE: ClassVar[str] = "dispute.rejected"
-    dispute_id: str
-    order_id: str | None = None
+    dispute_id: DisputeId
+    order_id: OrderId | None = None
 
 
 class _RefundAnswer(_Answer):
-    refund_id: str
-    order_id: str | None = None
+    refund_id: RefundId
+    order_id: OrderId | None = None
 
 
 class RefundAccepted(_RefundAnswer):
-    """With `by_operators`, operators have requested it, and neither `refund_id` nor `event_id` is yours."""
+    """The refund is booked. `refund.settled` or `refund.failed` reports its outcome."""
 
     TYPE: ClassVar[str] = "refund.accepted"
     by_operators: bool | None = None
+    """True if operators have requested it. Neither `refund_id` nor `event_id` is then yours."""
 
 
 class RefundRejected(_RefundAnswer):
@@ -516,106 +585,110 @@ class RefundSettled(_RefundAnswer):
 
 
 class RefundFailed(_RefundAnswer):
-    """The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
+    """
+    The bank rejected or returned the refund with `reason`. `refund_id` is as in `refund.settled`.
 
     With `charged_back`, it was not sent because a chargeback had repaid the buyer; operators send any rest.
-    With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid.
-    A card refund fails with `reversed_by_provider` if its provider returned the money, which is reserved
-    again, and with `cancelled` if operators returned its open amount to the sellers.
-
-    If operators have corrected a bank refund, `corrected_amount` replaces its amount, and the difference has
-    returned to the sellers. With `corrected`, `refund.settled` follows; with `cancelled`, nothing is sent.
-    Of several corrections, the lowest amount counts.
+    With `order_paid_again`, the refund had been netted against an underpayment that the buyer has now paid. A
+    card refund fails with `reversed_by_provider` if its provider returned the money, which is reserved again,
+    and with `cancelled` if operators returned its open amount to the sellers.
     """
 
     TYPE: ClassVar[str] = "refund.failed"
     corrected_amount: int | None = None
+    """
+    The new amount of a bank refund that operators have corrected. The difference has returned to the sellers.
+    With the reason `corrected`, `refund.settled` follows; with `cancelled`, nothing is sent. Of several
+    corrections, the lowest amount counts.
+    """
 
 
 class LossAccepted(_Answer):
     """The assignment or withdrawal is recorded. Money that it moves has its own events, now or later."""
 
     TYPE: ClassVar[str] = "loss.accepted"
-    loss_id: str
-    order_id: str | None = None
+    loss_id: LossId
+    order_id: OrderId | None = None
     change: Literal["assigned", "withdrawn"] | None = None
+    """Which request is recorded."""
 
 
 class LossUnassigned(OutgoingData):
-    """`amount` of a cart's refunds and chargebacks names no seller, so the order's money waits; it can be 0.
+    """
+    Some of a cart's refunds and chargebacks name no seller, so the order's money waits.
 
-    It is a total, so the greatest `sequence` counts. Send the case's notice again with `shares`, or
-    `loss.assigned` if the loss has no notice.
+    Send the notice again with `shares`, or `loss.assigned` if the loss has no notice.
     """
 
     TYPE: ClassVar[str] = "loss.unassigned"
-    order_id: str
+    order_id: OrderId
     amount: int
-    currency: str
-    sequence: int | None = None
+    """The total that names no seller, which can be 0. The greatest `sequence` counts."""
+    currency: Currency
+    sequence: SequenceNumber | None = None
 
 
 class LossRejected(_Answer):
     """Nothing is recorded, and the `loss_id` can be used again."""
 
     TYPE: ClassVar[str] = "loss.rejected"
-    loss_id: str
-    order_id: str | None = None
+    loss_id: LossId
+    order_id: OrderId | None = None
 
 
 class NoticeAccepted(OutgoingData):
-    """The notice is recorded. Without `order_id`, no order has its payment yet, and it waits for 30 days.
-
-    `warning` names a part of it that is ignored or must wait, or says that a loss names no seller. Money that
-    it moves has its own events.
-    """
+    """The notice is recorded. Money that it moves has its own events."""
 
     TYPE: ClassVar[str] = "notice.accepted"
-    case_id: str
+    case_id: CaseId
     order_id: str | None = None
-    event_id: str
+    """Absent if no order has the payment yet. The notice then waits for 30 days."""
+    event_id: AnsweredEventId
     warning: str | None = None
+    """Names a part of the notice that is ignored or must wait, or says that a loss names no seller."""
 
 
 class NoticeRejected(OutgoingData):
     """Nothing is recorded, and the case is as it was."""
 
     TYPE: ClassVar[str] = "notice.rejected"
-    case_id: str
-    event_id: str
-    reason: str
-    detail: str
-    reply_only: bool | None = None
+    case_id: CaseId
+    event_id: AnsweredEventId
+    reason: RejectionReason
+    detail: RejectionDetail
+    reply_only: ReplyOnly | None = None
 
 
 class CreditAccepted(OutgoingData):
-    """The seller received `amount` from the platform balance, once for each `credit_id`.
+    """
+    The seller received money from the platform balance, once for each `credit_id`.
 
     It becomes withdrawable; where it pays a debt first, `seller.debt_paid` follows. For a credit by
-    operators, `event_id` is this event's own id. With `carried_over`, it is the seller's balance from the
-    shop's previous system, and the platform balance has not paid it.
+    operators, `event_id` is this event's own id.
     """
 
     TYPE: ClassVar[str] = "credit.accepted"
-    credit_id: str
-    seller_id: str
+    credit_id: CreditId
+    seller_id: SellerId
     amount: int
-    currency: str
-    event_id: str
+    """What the seller received."""
+    currency: Currency
+    event_id: AnsweredEventId
     carried_over: bool | None = None
-    asked_again_by: str | None = None
-    reply_only: bool | None = None
+    """True for a balance from the shop's previous system, which the platform balance has not paid."""
+    asked_again_by: AskedAgainBy | None = None
+    reply_only: ReplyOnly | None = None
 
 
 class CreditRejected(OutgoingData):
     """No money moved. A new event may request the same `credit_id` again."""
 
     TYPE: ClassVar[str] = "credit.rejected"
-    credit_id: str
-    event_id: str
-    reason: str
-    detail: str
-    reply_only: bool | None = None
+    credit_id: CreditId
+    event_id: AnsweredEventId
+    reason: RejectionReason
+    detail: RejectionDetail
+    reply_only: ReplyOnly | None = None
 
 
 class HoldScheduled(OutgoingData):
@@ -628,13 +701,13 @@ class HoldScheduled(OutgoingData):
     """
 
     TYPE: ClassVar[str] = "hold.scheduled"
-    hold_id: str
-    order_id: str
-    seller_id: str
-    release_at: Moment
-    event_id: str
-    asked_again_by: str | None = None
-    reply_only: bool | None = None
+    hold_id: HoldId
+    order_id: OrderId
+    seller_id: SellerId
+    release_at: ReleaseAt
+    event_id: AnsweredEventId
+    asked_again_by: AskedAgainBy | None = None
+    reply_only: ReplyOnly | None = None
 
 
 class DeliveryRejected(OrderRejected):
@@ -642,40 +715,44 @@ class DeliveryRejected(OrderRejected):
 
 
 class DeliveryOverdue(OutgoingData):
-    """A paid order's hold has had no `order.delivered` by its deadline, `deliver_by`.
+    """
+    A paid order's hold has had no `order.delivered` by its deadline.
 
-    Its `amount` stays held until you report the delivery, or refund all of it. After a postponement, the new
-    deadline gets another such event.
+    After a postponement, the new deadline gets another such event.
     """
 
     TYPE: ClassVar[str] = "delivery.overdue"
-    hold_id: str
-    order_id: str
-    seller_id: str
+    hold_id: HoldId
+    order_id: OrderId
+    seller_id: SellerId
     amount: int
-    currency: str
+    """What stays held until you report the delivery, or refund all of it."""
+    currency: Currency
     deliver_by: Moment
+    """The deadline that was missed."""
 
 
 class PostponedHold(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
-    hold_id: str
-    seller_id: str
-    release_at: Moment
+    hold_id: HoldId
+    seller_id: SellerId
+    release_at: ReleaseAt
 
 
 class PostponementAccepted(OutgoingData):
-    """`holds` are the named holds that still await their delivery.
+    """
+    The delivery is postponed.
 
     Each `release_at` assumes a delivery at the deadline. It is unchanged if that was already later.
     """
 
     TYPE: ClassVar[str] = "postponement.accepted"
-    order_id: str
-    event_id: str
+    order_id: OrderId
+    event_id: AnsweredEventId
     holds: tuple[PostponedHold, ...]
-    sequence: int | None = None
-    reply_only: bool | None = None
+    """The named holds that still await their delivery."""
+    sequence: SequenceNumber | None = None
+    reply_only: ReplyOnly | None = None
 
 
 class PostponementRejected(OrderRejected):
@@ -683,28 +760,29 @@ class PostponementRejected(OrderRejected):
 
 
 class PostponementEnded(OutgoingData):
-    """Operators have ended the postponement of `holds`. Each `release_at` is a period after the deadline."""
+    """Operators have ended a postponement. Each `release_at` is a period after the deadline."""
 
     TYPE: ClassVar[str] = "postponement.ended"
-    order_id: str
+    order_id: OrderId
     holds: tuple[PostponedHold, ...]
-    sequence: int | None = None
+    """The holds that were postponed."""
+    sequence: SequenceNumber | None = None
 
 
 class OrderClosed(OutgoingData):
-    """The order is cancelled, with its holds, open disputes and waiting refunds.
-
-    `holds` are the cancelled holds, each with the amount that it still held. `expired` is true if Holdfast
-    cancelled the order because it was not paid in time.
-    """
+    """The order is cancelled, with its holds, open disputes and waiting refunds."""
 
     TYPE: ClassVar[str] = "order.closed"
-    order_id: str
-    event_id: str
+    order_id: OrderId
+    event_id: AnsweredEventId
     holds: tuple[HeldPart, ...] | None = None
+    """The cancelled holds, each with the amount that it still held."""
     expired: bool | None = None
-    asked_again_by: str | None = None
-    reply_only: bool | None = None
+    """
+    True if Holdfast cancelled the order because it was not paid in time. `event_id` is then not one of yours.
+    """
+    asked_again_by: AskedAgainBy | None = None
+    reply_only: ReplyOnly | None = None
 
 
 class CancellationRejected(OrderRejected):

@@ -38,9 +38,14 @@ class PostalAddress(Strict):
     """Banks require the town and the country; the rest is optional."""
 
     street: Annotated[_Max70Text | None, Field(repr=False)] = None
+    """The street's name."""
     building_number: Annotated[_Max16Text | None, Field(repr=False)] = None
+    """The building's number."""
     postal_code: Annotated[_Max16Text | None, Field(repr=False)] = None
+    """The postal code."""
     town: Annotated[_Max35Text, Field(repr=False)]
-    # A state, province or county.
+    """The town or city."""
     region: Annotated[_Max35Text | None, Field(repr=False)] = None
+    """The state, province or county."""
     country: Country
+    """The ISO 3166-1 code of the holder's country."""

@@ -10,7 +10,6 @@ from pydantic_core import PydanticCustomError
 from schemas.event_data import EventData, Strict
 from schemas.fields import (
     MAX_AMOUNT_MINOR,
-    CurrencyCode,
     ExternalId,
     JsonArray,
     OwnerId,
@@ -18,6 +17,7 @@ from schemas.fields import (
     given,
 )
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import StrictCurrency
 
 # With the longest ids and references, a part stays below the size limit of an event.
 MAX_LINES_PER_PART: Final = 64
@@ -60,15 +60,20 @@ SIGN_OF_KIND: Final = {
 
 
 class SettlementLine(Strict):
-    """One line; minor units. `net` is `gross` less `fee`, and negative if the provider keeps money."""
+    """One row of a settlement report."""
 
     line_id: ProviderReference
+    """The row's id, unique in the settlement."""
     kind: Annotated[LineKind, Field(strict=False)]
-    # The `provider_reference` of the order that the line is about.
+    """What the row reports."""
     reference: Annotated[ProviderReference | None, BeforeValidator(given)] = None
+    """The `provider_reference` of the order that the row concerns."""
     gross: _Signed
+    """The amount before the provider's fee."""
     fee: _Signed
+    """The provider's fee."""
     net: _Signed
+    """`gross` less `fee`. It is negative if the provider keeps money."""
 
     @model_validator(mode="after")
     def _amounts_agree(self) -> Self:
@@ -102,14 +107,20 @@ class ProviderSettled(EventData):
     )
 
     provider: OwnerId
+    """The provider's registered name."""
     format: Annotated[ReportFormat, Field(strict=False)]
+    """The layout of the report."""
     settlement_id: ExternalId
-    currency: CurrencyCode
+    """The provider's id of the settlement."""
+    currency: StrictCurrency
     net: _Signed
+    """The whole settlement's net amount."""
     line_count: Annotated[int, Field(strict=True, ge=1, le=MAX_SETTLEMENT_LINES)]
-    # SHA-256 of all the settlement's lines, which keeps the parts of two different reports apart.
+    """The number of rows in the whole settlement."""
     digest: Annotated[str, Field(strict=True, pattern=r"^[0-9a-f]{64}$")]
+    """The SHA-256 of all rows, which keeps the parts of two different reports apart."""
     lines: Annotated[tuple[SettlementLine, ...], Len(1, MAX_LINES_PER_PART), JsonArray]
+    """This part's rows."""
 
     @model_validator(mode="after")
     def _lines_are_distinct(self) -> Self:

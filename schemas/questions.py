@@ -10,13 +10,21 @@ from pydantic_core import PydanticCustomError
 from schemas.event_data import ANY_SCOPE, EventData
 from schemas.fields import CurrencyCode, ExternalId, Instant, JsonArray, given
 from schemas.handling import Handling
+from schemas.shared_fields import StrictOrderId, StrictRequestId, StrictSellerId, StrictWithdrawalId
 
 MAX_STATEMENT_DAYS: Final = 400
 MAX_TYPES: Final = 64
 MAX_CURSOR_LENGTH: Final = 1_024
 
-# The previous reply's `next`; opaque to the client.
-Cursor = Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9_-]+$", max_length=MAX_CURSOR_LENGTH)]
+Cursor = Annotated[
+    str,
+    Field(
+        strict=True,
+        pattern=r"^[A-Za-z0-9_-]+$",
+        max_length=MAX_CURSOR_LENGTH,
+        description="The previous answer's `next`.",
+    ),
+]
 _GivenId = Annotated[ExternalId | None, BeforeValidator(given)]
 _GivenCurrency = Annotated[CurrencyCode | None, BeforeValidator(given)]
 _GivenInstant = Annotated[Instant | None, BeforeValidator(given)]
@@ -29,7 +37,7 @@ class Question(EventData):
     SUBJECT: ClassVar[str] = "request_id"
     REJECTED: ClassVar[str | None] = "question.rejected"
 
-    request_id: ExternalId
+    request_id: StrictRequestId
 
 
 class BalanceRequested(Question):
@@ -42,13 +50,16 @@ class BalanceRequested(Question):
     )
 
     seller_id: _GivenId = None
+    """Only this seller. The default is all."""
     currency: _GivenCurrency = None
+    """Only this currency. The default is all."""
     as_of: _GivenInstant = None
+    """A past time for which to report. The default is now."""
     cursor: _GivenCursor = None
 
 
 class StatementRequested(Question):
-    """Every movement of a seller's withdrawable balance, from `from` (inclusive) to `to` (exclusive)."""
+    """Every movement of a seller's withdrawable balance in a period."""
 
     TYPE: ClassVar[str] = "statement.requested"
     SCOPE: ClassVar[str | None] = "sellers"
@@ -56,10 +67,13 @@ class StatementRequested(Question):
         queue="query.question", answers=("statement.reported",), reduces=(), blocks=(), keys=(), replay=None
     )
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     from_: Annotated[Instant, Field(alias="from")]
+    """The start of the period."""
     to: Instant
+    """The first moment after the period."""
     currency: _GivenCurrency = None
+    """Only this currency. Without it, each currency has its own pages."""
     cursor: _GivenCursor = None
 
     @model_validator(mode="after")
@@ -87,7 +101,7 @@ class OrderStatusRequested(Question):
         replay=None,
     )
 
-    order_id: ExternalId
+    order_id: StrictOrderId
 
 
 class WithdrawalStatusRequested(Question):
@@ -104,7 +118,7 @@ class WithdrawalStatusRequested(Question):
         replay=None,
     )
 
-    withdrawal_id: ExternalId
+    withdrawal_id: StrictWithdrawalId
 
 
 class EventsRequested(Question):
@@ -122,8 +136,11 @@ class EventsRequested(Question):
     )
 
     since: Instant
+    """The time of the earliest event."""
     until: _GivenInstant = None
+    """The end of the period. The default is now."""
     types: Annotated[
         Annotated[tuple[ExternalId, ...], Len(1, MAX_TYPES), JsonArray] | None, BeforeValidator(given)
     ] = None
+    """Only these event types. The default is all."""
     cursor: _GivenCursor = None

@@ -3,11 +3,14 @@
 from typing import ClassVar
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, OwnerId, PasskeySignature, Password, SealedToken
+from schemas.fields import PasskeySignature, Password, SealedToken
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import SealingEventId, StrictDestinationId, StrictSellerId, StrictShopId
 
 
 class SellerDestinationRemoved(EventData):
+    """Remove a bank account for good. That stops the withdrawals to it that the bank does not have yet."""
+
     TYPE: ClassVar[str] = "seller.destination_removed"
     SCOPE: ClassVar[str | None] = "sellers"
     AGENT: ClassVar[bool] = True
@@ -22,8 +25,8 @@ class SellerDestinationRemoved(EventData):
         replay=ReplayKind.FACT,
     )
 
-    seller_id: ExternalId
-    destination_id: ExternalId
+    seller_id: StrictSellerId
+    destination_id: StrictDestinationId
     sealed: SealedToken
     passkey_signature: PasskeySignature = None
 
@@ -31,8 +34,8 @@ class SellerDestinationRemoved(EventData):
 class SealedDestinationRemoval(Strict):
     """Inside `sealed`; fields that also appear outside must be equal."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    seller_id: ExternalId
-    destination_id: ExternalId
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    seller_id: StrictSellerId
+    destination_id: StrictDestinationId
     password: Password

@@ -13,10 +13,8 @@ from schemas.bank_numbers import STRICT_BIC
 from schemas.countries import COUNTRIES
 from schemas.event_data import EventData, Strict
 from schemas.fields import (
-    ExternalId,
     NewPasskey,
     OneLine,
-    OwnerId,
     PasskeySignature,
     Password,
     SealedToken,
@@ -24,6 +22,7 @@ from schemas.fields import (
 )
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 from schemas.postal_address import Country, PostalAddress
+from schemas.shared_fields import SealingEventId, StrictDestinationId, StrictSellerId, StrictShopId
 from schemas.unicode_text import is_nameable
 
 # An IBAN as people write it. schwifty would also swallow line breaks and other space.
@@ -66,21 +65,34 @@ _Bic = Annotated[str, Field(strict=True, max_length=11), AfterValidator(_valid_b
 
 class IbanDestination(Strict):
     type: Literal["iban"]
+    """The kind of account."""
     iban: Annotated[str, Field(strict=True, max_length=50, repr=False), AfterValidator(_valid_iban)]
+    """The IBAN, which may have spaces."""
     holder_name: HolderName
+    """The account holder's name."""
     address: HolderAddress = None
+    """The holder's address, which banks require for payments outside the EEA or SEPA."""
     bic: Annotated[_Bic | None, _OMITTED_IF_ABSENT] = None
+    """The BIC of the holder's bank, which some payments require."""
     account_type: AccountType = None
+    """The type of account, which some payments require."""
 
 
 class BankAccountDestination(Strict):
     type: Literal["bank_account"]
+    """The kind of account."""
     country: Country
+    """The ISO 3166-1 code of the bank's country."""
     bank_code: Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,34}$")]
+    """The bank's national code, or its BIC."""
     account_number: Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9][A-Za-z0-9-]{0,33}$", repr=False)]
+    """The account's number at that bank."""
     holder_name: HolderName
+    """The account holder's name."""
     address: HolderAddress = None
+    """The holder's address, which banks require for payments outside the EEA or SEPA."""
     account_type: AccountType = None
+    """The type of account, which some payments require."""
 
 
 def _known_type(value: object) -> object:
@@ -96,6 +108,8 @@ Destination = Annotated[
 
 
 class SellerEnrolled(EventData):
+    """Set a seller's withdrawal password and first bank account, or add an account with that password."""
+
     TYPE: ClassVar[str] = "seller.enrolled"
     SCOPE: ClassVar[str | None] = "sellers"
     AGENT: ClassVar[bool] = True
@@ -111,8 +125,8 @@ class SellerEnrolled(EventData):
         replay=ReplayKind.FACT,
     )
 
-    seller_id: ExternalId
-    destination_id: ExternalId
+    seller_id: StrictSellerId
+    destination_id: StrictDestinationId
     sealed: SealedToken
     passkey_signature: PasskeySignature = None
 
@@ -120,10 +134,11 @@ class SellerEnrolled(EventData):
 class SealedEnrolment(Strict):
     """Inside `sealed`; fields that also appear outside must be equal."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    seller_id: ExternalId
-    destination_id: ExternalId
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    seller_id: StrictSellerId
+    destination_id: StrictDestinationId
     password: Password
     destination: Destination
+    """The bank account. It never changes; to correct it, enrol another `destination_id`."""
     new_passkey: Annotated[NewPasskey | None, BeforeValidator(given)] = None

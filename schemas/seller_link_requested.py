@@ -7,8 +7,9 @@ from typing import Annotated, ClassVar, Final
 from pydantic import BeforeValidator, Field
 
 from schemas.event_data import EventData
-from schemas.fields import ExternalId, given
+from schemas.fields import given
 from schemas.handling import Blocks, Handling, ReplayKind
+from schemas.shared_fields import StrictSellerId
 
 LINK_LIFETIME: Final = timedelta(minutes=30)
 
@@ -25,6 +26,8 @@ def link_id_of(token: str) -> str:
 
 
 class SellerLinkRequested(EventData):
+    """Let one seller open the seller page, for 30 minutes."""
+
     TYPE: ClassVar[str] = "seller.link_requested"
     SCOPE: ClassVar[str | None] = "sellers"
     SUBJECT: ClassVar[str] = "seller_id"
@@ -39,6 +42,9 @@ class SellerLinkRequested(EventData):
     )
 
     link_id: Annotated[str, Field(strict=True, pattern=r"^[0-9a-f]{64}$")]
-    seller_id: ExternalId
+    """The SHA-256 of the link's token, in lower-case hexadecimal."""
+    seller_id: StrictSellerId
     return_url: ReturnUrl
+    """Where the page's link back to the shop leads."""
     locale: Annotated[Locale | None, BeforeValidator(given)] = None
+    """The page's language, such as `de`. The default is the browser's."""

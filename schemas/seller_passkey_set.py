@@ -3,11 +3,14 @@
 from typing import ClassVar
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, NewPasskey, OwnerId, PasskeySignature, Password, SealedToken
+from schemas.fields import NewPasskey, PasskeySignature, Password, SealedToken
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import SealingEventId, StrictSellerId, StrictShopId
 
 
 class SellerPasskeySet(EventData):
+    """Register a seller's passkey, or replace it."""
+
     TYPE: ClassVar[str] = "seller.passkey_set"
     SCOPE: ClassVar[str | None] = "sellers"
     AGENT: ClassVar[bool] = True
@@ -22,7 +25,7 @@ class SellerPasskeySet(EventData):
         replay=ReplayKind.FACT,
     )
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     sealed: SealedToken
     passkey_signature: PasskeySignature = None
 
@@ -30,8 +33,8 @@ class SellerPasskeySet(EventData):
 class SealedPasskey(Strict):
     """Inside `sealed`; fields that also appear outside must be equal."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    seller_id: ExternalId
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    seller_id: StrictSellerId
     password: Password
     new_passkey: NewPasskey

@@ -5,11 +5,14 @@ from typing import Annotated, ClassVar
 from pydantic import BeforeValidator
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, NewPasskey, OwnerId, PasskeySignature, Password, SealedToken, given
+from schemas.fields import NewPasskey, PasskeySignature, Password, SealedToken, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import SealingEventId, StrictSellerId, StrictShopId
 
 
 class SellerPasswordChanged(EventData):
+    """Replace a seller's withdrawal password."""
+
     TYPE: ClassVar[str] = "seller.password_changed"
     SCOPE: ClassVar[str | None] = "sellers"
     AGENT: ClassVar[bool] = True
@@ -24,17 +27,19 @@ class SellerPasswordChanged(EventData):
         replay=ReplayKind.FACT,
     )
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     sealed: SealedToken
     passkey_signature: PasskeySignature = None
 
 
 class SealedPasswordChange(Strict):
-    """Inside `sealed`; fields that also appear outside must be equal. After a reset, omit `old_password`."""
+    """Inside `sealed`; fields that also appear outside must be equal."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    seller_id: ExternalId
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    seller_id: StrictSellerId
     old_password: Annotated[Password | None, BeforeValidator(given)] = None
+    """The current withdrawal password. Omit it after a reset."""
     new_password: Password
+    """The new withdrawal password."""
     new_passkey: Annotated[NewPasskey | None, BeforeValidator(given)] = None

@@ -3,8 +3,8 @@
 from typing import ClassVar
 
 from schemas.event_data import EventData
-from schemas.fields import ExternalId
 from schemas.handling import Handling, ReplayKind
+from schemas.shared_fields import StrictSellerId
 
 
 class SellerResetRequested(EventData):
@@ -24,4 +24,4 @@ class SellerResetRequested(EventData):
         replay=ReplayKind.FACT,
     )
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId

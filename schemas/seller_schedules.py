@@ -6,8 +6,16 @@ from pydantic import BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import CurrencyCode, ExternalId, OwnerId, PasskeySignature, Password, SealedToken, given
+from schemas.fields import PasskeySignature, Password, SealedToken, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
+from schemas.shared_fields import (
+    SealingEventId,
+    StrictCurrency,
+    StrictDestinationId,
+    StrictScheduleId,
+    StrictSellerId,
+    StrictShopId,
+)
 
 Interval = Literal["daily", "weekly", "monthly"]
 _Day = Annotated[Annotated[int, Field(strict=True, ge=1, le=31)] | None, BeforeValidator(given)]
@@ -34,12 +42,14 @@ class SellerScheduleSet(EventData):
     REJECTED: ClassVar[str | None] = "seller.rejected"
     HANDLING: ClassVar[Handling] = _HANDLING
 
-    schedule_id: ExternalId
-    seller_id: ExternalId
-    destination_id: ExternalId
-    currency: CurrencyCode
+    schedule_id: StrictScheduleId
+    seller_id: StrictSellerId
+    destination_id: StrictDestinationId
+    currency: StrictCurrency
     interval: Interval
+    """How often the balance is paid out."""
     day: _Day = None
+    """The UTC day of the week, from 1 (Monday), or of the month. A shorter month pays on its last day."""
     sealed: SealedToken
     passkey_signature: PasskeySignature = None
 
@@ -58,14 +68,16 @@ class SellerScheduleSet(EventData):
 class SealedSchedule(Strict):
     """Inside `sealed`: a copy of the whole request, so that the password is valid only for this schedule."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    schedule_id: ExternalId
-    seller_id: ExternalId
-    destination_id: ExternalId
-    currency: CurrencyCode
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    schedule_id: StrictScheduleId
+    seller_id: StrictSellerId
+    destination_id: StrictDestinationId
+    currency: StrictCurrency
     interval: Interval
+    """The same as outside."""
     day: _Day = None
+    """The same as outside."""
     password: Password
 
 
@@ -79,5 +91,5 @@ class SellerScheduleCancelled(EventData):
     REJECTED: ClassVar[str | None] = "seller.rejected"
     HANDLING: ClassVar[Handling] = _HANDLING
 
-    schedule_id: ExternalId
-    seller_id: ExternalId
+    schedule_id: StrictScheduleId
+    seller_id: StrictSellerId

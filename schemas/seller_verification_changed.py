@@ -6,15 +6,16 @@ from pydantic import BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, Instant, OwnerId, SealedToken, given
+from schemas.fields import ExternalId, Instant, SealedToken, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 from schemas.seller_enrolled import HolderName
+from schemas.shared_fields import SealingEventId, StrictSellerId, StrictShopId
 
 Status = Literal["verified", "unverified"]
 
 
 class SellerVerificationChanged(EventData):
-    """A seller's identity is verified, or no longer is. `reference` is the id of the case at its source."""
+    """A seller's identity is verified (KYC), or no longer is."""
 
     TYPE: ClassVar[str] = "seller.verification_changed"
     SCOPE: ClassVar[str | None] = "compliance"
@@ -29,11 +30,15 @@ class SellerVerificationChanged(EventData):
         replay=ReplayKind.FACT,
     )
 
-    seller_id: ExternalId
+    seller_id: StrictSellerId
     status: Status
+    """The result of the check."""
     decided_at: Instant
+    """When it was decided. The latest result counts."""
     reference: ExternalId
+    """The id of the check at its source. It is kept for ever, so put no name into it."""
     valid_until: Annotated[Instant | None, BeforeValidator(given)] = None
+    """When the verification expires. The default is never."""
     sealed: Annotated[SealedToken | None, BeforeValidator(given)] = None
 
     @model_validator(mode="after")
@@ -46,11 +51,16 @@ class SellerVerificationChanged(EventData):
 class SealedVerification(Strict):
     """Inside `sealed`; fields that also appear outside must be equal."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    seller_id: ExternalId
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    seller_id: StrictSellerId
     status: Status
+    """The same as outside."""
     decided_at: Instant
+    """The same as outside."""
     reference: ExternalId
+    """The same as outside."""
     valid_until: Annotated[Instant | None, BeforeValidator(given)] = None
+    """The same as outside."""
     holder_name: Annotated[HolderName, Field(repr=False)]
+    """The verified name. A payout to an account in another name needs manual review."""

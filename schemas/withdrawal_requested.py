@@ -7,14 +7,24 @@ from pydantic import BeforeValidator, ConfigDict, model_validator
 from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import AmountMinor, CurrencyCode, ExternalId, OwnerId, Password, SealedToken, given
+from schemas.fields import AmountMinor, ExternalId, Password, SealedToken, given
 from schemas.handling import Handling, ReplayKind
+from schemas.shared_fields import (
+    SealingEventId,
+    StrictCurrency,
+    StrictDestinationId,
+    StrictSellerId,
+    StrictShopId,
+    StrictWithdrawalId,
+)
 
 # Anyone can compute the id of a future run. No other withdrawal may use it up.
 _RUN_ID: Final = re.compile(r"schedule-[0-9]{8}-[0-9a-f]{32}")
 
 
 class WithdrawalRequested(EventData):
+    """Pay out some of a seller's balance to one of their bank accounts."""
+
     TYPE: ClassVar[str] = "withdrawal.requested"
     SCOPE: ClassVar[str | None] = "sellers"
     AGENT: ClassVar[bool] = True
@@ -33,14 +43,15 @@ class WithdrawalRequested(EventData):
         json_schema_extra={"oneOf": [{"required": ["sealed"]}, {"required": ["schedule_id"]}]}
     )
 
-    withdrawal_id: ExternalId
-    seller_id: ExternalId
+    withdrawal_id: StrictWithdrawalId
+    seller_id: StrictSellerId
     amount: AmountMinor
-    currency: CurrencyCode
-    destination_id: ExternalId
+    """The amount to pay out."""
+    currency: StrictCurrency
+    destination_id: StrictDestinationId
     sealed: Annotated[SealedToken | None, BeforeValidator(given)] = None
-    # For a run of a payout schedule, in place of `sealed`.
     schedule_id: Annotated[ExternalId | None, BeforeValidator(given)] = None
+    """In place of `sealed`, in the payouts that Holdfast requests for a schedule."""
 
     @property
     def needs_link(self) -> bool:
@@ -61,11 +72,12 @@ class WithdrawalRequested(EventData):
 class SealedWithdrawal(Strict):
     """Inside `sealed`: a copy of the whole request, so that the password is valid only for it."""
 
-    shop_id: OwnerId
-    event_id: ExternalId
-    withdrawal_id: ExternalId
-    seller_id: ExternalId
+    shop_id: StrictShopId
+    event_id: SealingEventId
+    withdrawal_id: StrictWithdrawalId
+    seller_id: StrictSellerId
     amount: AmountMinor
-    currency: CurrencyCode
-    destination_id: ExternalId
+    """The same as outside."""
+    currency: StrictCurrency
+    destination_id: StrictDestinationId
     password: Password

@@ -2,7 +2,9 @@
 
 import base64
 import json
+from collections.abc import Mapping
 from importlib.metadata import version
+from itertools import chain
 from typing import Any, Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -12,12 +14,12 @@ from infra.postgres.roles_page import roles_page
 from infra.rabbitmq.exchange_names import EVENTS_EXCHANGE, INBOUND_EXCHANGE
 from infra.rabbitmq.topology import WORK_QUEUES
 from schemas.asyncapi import asyncapi_document, signer
-from schemas.envelope import SINGLE_CONTENT_TYPE
+from schemas.envelope import OUR_SOURCE, SINGLE_CONTENT_TYPE
 from schemas.event_data import EventData
 from schemas.examples import SEALED_EXAMPLES, example_event
-from schemas.field_table import field_table
+from schemas.field_table import FieldRow, field_table, find_shared, list_fields, shared_table
 from schemas.inbound import INBOUND
-from schemas.json_schemas import RULES_IN_WORDS, SEALED, event_schema, sealed_schema
+from schemas.json_schemas import RULES_IN_WORDS, SEALED, data_schema, event_schema, sealed_schema
 from schemas.outgoing import OUTGOING
 from schemas.outgoing_data import OutgoingData
 lazy from holdfast.gateway.openapi import openapi_document
@@ -26,15 +28,23 @@ PAGE: Final = "events.md"
 # A public test key, named in docs/shops/amqp.md; it must never be trusted.
 _TEST_KEY: Final = Ed25519PrivateKey.from_private_bytes(bytes([7]) * 32)
 _SIGNED_AT: Final = 1_764_111_600
+_EXAMPLE_WIDTH: Final = 88
+_OUTBOUND: Final = f"## Outbound events\n\nHoldfast signs these, and their `source` is `{OUR_SOURCE}`."
 _FIRST_LINES: Final = """\
 <!-- Made by `make contract` from schemas/. Change those, not this page. -->
 
 # Events
 
-The fields, rules and an example of each event type. The [message contract](contract.md) covers what
-applies to all of them: formats, signatures, sealed content, duplicates and rejections. Each type has a JSON
-Schema, linked below, and there is one [AsyncAPI 3 document]({root}asyncapi.json).
-`holdfast contract schema TYPE` and `holdfast contract asyncapi` print them.
+Each event type has its fields and rules here, with an example of its `data`. The
+[message contract](contract.md) has the envelope and all that applies to every type.
+`holdfast contract schema TYPE` prints a type's JSON Schema, and
+`holdfast contract asyncapi` the [AsyncAPI 3 document]({root}asyncapi.json).
+
+Amounts are integers in minor units. A field with a question mark is optional.
+
+## Shared fields
+
+These mean the same in every event that lists them as shared. An id has 1 to 64 printable ASCII characters.
 """
 
 
@@ -78,41 +88,57 @@ def asyncapi() -> dict[str, Any]:
 
 
 def _page(root: str) -> str:
-    parts = [_FIRST_LINES.format(root=root), "## Inbound events\n"]
-    parts += [_section(type_, model, root) for type_, model in INBOUND.items()]
-    parts.append("## Outbound events\n")
-    parts += [_section(type_, model, root) for type_, model in OUTGOING.items()]
-    return "\n".join(parts)
-
-
-def _section(type_: str, model: type[EventData | OutgoingData], root: str) -> str:
-    description = " ".join((model.__dict__.get("__doc__") or "").split())
-    queue = "".join(f" Queue: `{name}`." for name, types in WORK_QUEUES.items() if type_ in types)
-    schema = event_schema(type_)
-    lines = [
-        f"### {type_}",
-        "",
-        f"Signed by {signer(type_)}.{queue} [JSON Schema]({root}schemas/{type_}.json)",
-        "",
-    ]
-    if description:
-        lines += [description, ""]
-    lines += field_table(schema["properties"]["data"], schema.get("$defs", {}))
-    lines += [f"- {rule}" for rule in RULES_IN_WORDS.get(type_, ())]
-    lines += [""] if RULES_IN_WORDS.get(type_) else []
-    lines += ["```json", json.dumps(example_event(type_), indent=2), "```", ""]
-    if type_ in SEALED:
-        sealed = sealed_schema(type_)
-        lines += [
-            f"Inside `sealed` ([JSON Schema]({root}schemas/{type_}.sealed.json)):",
-            "",
-            *field_table(sealed, sealed.get("$defs", {})),
-            "```json",
-            json.dumps(SEALED_EXAMPLES[type_], indent=2),
-            "```",
-            "",
-        ]
+    fields = {type_: _data_fields(type_) for type_ in (*INBOUND, *OUTGOING)}
+    sealed = {type_: _sealed_fields(type_) for type_ in SEALED}
+    # Inbound events come first, so a shared field shows the limits that requests must keep.
+    shared = find_shared([*chain.from_iterable(fields.values()), *chain.from_iterable(sealed.values())])
+    lines = [_FIRST_LINES.format(root=root), *shared_table(shared)]
+    for heading, models in (("## Inbound events", INBOUND), (_OUTBOUND, OUTGOING)):
+        lines += [heading, ""]
+        for type_, model in models.items():
+            lines += _introduction(type_, model, root)
+            lines += field_table(fields[type_], shared)
+            if rules := RULES_IN_WORDS.get(type_):
+                lines += [*(f"- {rule}" for rule in rules), ""]
+            lines += _example(example_event(type_)["data"])
+            if type_ in SEALED:
+                lines += [f"Inside `sealed` ([schema]({root}schemas/{type_}.sealed.json)):", ""]
+                lines += field_table(sealed[type_], shared)
+                lines += _example(SEALED_EXAMPLES[type_])
     return "\n".join(lines)
+
+
+def _data_fields(type_: str) -> list[FieldRow]:
+    return list_fields(*data_schema(type_))
+
+
+def _sealed_fields(type_: str) -> list[FieldRow]:
+    schema = sealed_schema(type_)
+    return list_fields(schema, schema.get("$defs", {}))
+
+
+def _introduction(type_: str, model: type[EventData | OutgoingData], root: str) -> list[str]:
+    links = f"[Schema]({root}schemas/{type_}.json), [signed example]({root}examples/{type_}.json)"
+    if type_ in INBOUND:
+        [queue] = [name for name, types in WORK_QUEUES.items() if type_ in types]
+        links = f"Signed by {signer(type_)}. Queue: `{queue}`. {links}"
+    description = " ".join((model.__dict__.get("__doc__") or "").split())
+    return [f"### {type_}", "", links, "", *([description, ""] if description else [])]
+
+
+def _example(data: Mapping[str, object]) -> list[str]:
+    """Return a block of JSON in which the fields fill the lines."""
+    lines = ["{"]
+    for name, value in data.items():
+        field = f"{json.dumps(name)}: {json.dumps(value)},"
+        if lines == ["{"]:
+            lines[-1] += field
+        elif len(lines[-1]) + len(field) < _EXAMPLE_WIDTH:
+            lines[-1] += f" {field}"
+        else:
+            lines.append(f" {field}")
+    lines[-1] = lines[-1].removesuffix(",") + "}"
+    return ["```json", *lines, "```", ""]
 
 
 def _json(value: object) -> str:

@@ -50,6 +50,7 @@ class BuyerLink(Resource):
     """A link to the buyer's page for one order. It can be made before the order, and does not expire."""
 
     url: str
+    """The link. Anyone who has it can see the order's page."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,6 +46,7 @@ from schemas.json_schemas import (
     SEALED,
     JsonSchema,
     data_schema,
+    describe_attributes,
     describe_event,
     event_schema,
     schema_of,
@@ -132,7 +133,7 @@ def openapi_document() -> dict[str, Any]:
                 "apiKey": {"type": "http", "scheme": "bearer", "bearerFormat": "hf_<shop>_<seed>"}
             },
             "responses": {name: _problem(status, text) for status, (name, text) in _PROBLEMS.items()},
-            "schemas": _event_schemas() | _read_schemas() | _other_schemas(),
+            "schemas": _event_schemas() | _read_schemas() | _other_schemas() | _problem_schemas(),
         },
     }
 
@@ -144,6 +145,14 @@ def _name(type_: str) -> str:
 
 def _ref(name: str) -> JsonSchema:
     return {"$ref": _SCHEMAS + name}
+
+
+def _text(description: str) -> JsonSchema:
+    return _TEXT | {"description": description}
+
+
+def _array(name: str, description: str) -> JsonSchema:
+    return {"type": "array", "items": _ref(name), "description": description}
 
 
 def _one_of(types: Iterable[str]) -> JsonSchema:
@@ -262,7 +271,13 @@ def _link_request() -> JsonSchema:
 def _query_parameters(schema: JsonSchema, examples: dict[str, Any]) -> list[JsonSchema]:
     required = set(schema.get("required", ())) - {"request_id"}
     return [
-        {"name": name, "in": "query", "required": name in required, "schema": field}
+        {
+            "name": name,
+            "in": "query",
+            "required": name in required,
+            "description": field["description"],
+            "schema": field,
+        }
         | ({"example": examples[name]} if name in examples else {})
         for name, field in schema["properties"].items()
     ]
@@ -399,7 +414,7 @@ def _event_schemas() -> dict[str, JsonSchema]:
         name = _name(type_)
         schemas[name], definitions = data_schema(type_, refer_to=_SCHEMAS)
         whole = _embeddable(event_schema(type_))
-        whole["properties"] = {**whole["properties"], "data": _ref(name)}
+        whole["properties"] = whole["properties"] | describe_attributes({"data": _ref(name)})
         schemas |= {**definitions, f"{name}Event": whole}
     for type_ in SEALED:
         sealed = sealed_schema(type_, refer_to=_SCHEMAS)
@@ -408,10 +423,11 @@ def _event_schemas() -> dict[str, JsonSchema]:
     _make_reference_optional(schemas)
     _allow_any_dispute_reason(schemas)
     order = schemas[f"{_name(OrderStatusReported.TYPE)}Event"]
-    test = {"type": {"const": TEST_EVENT}, "data": _ref("WebhookTest")}
+    test = describe_attributes({"type": {"const": TEST_EVENT}, "data": _ref("WebhookTest")})
+    details = describe_attributes({"data": _ref("Order")})
     return schemas | {
-        "OrderEvent": order | {"properties": order["properties"] | {"data": _ref("Order")}},
-        "WebhookTest": _object({"shop_id": _TEXT}),
+        "OrderEvent": order | {"properties": order["properties"] | details},
+        "WebhookTest": _object({"shop_id": _text("The shop whose endpoint is tested.")}),
         "WebhookTestEvent": _object({name: order["properties"][name] for name in order["required"]} | test),
     }
 
@@ -425,8 +441,13 @@ def _require_sealed(schemas: dict[str, JsonSchema]) -> None:
     verdict = schemas[_name(SellerVerificationChanged.TYPE)]
     others = [status for status in verdict["properties"]["status"]["enum"] if status != "verified"]
     verdict["oneOf"] = [
-        _object({"status": {"const": "verified"}, "sealed": _TEXT}),
-        _object({"status": {"type": "string", "enum": others}}),
+        _object(
+            {
+                "status": {"const": "verified", "description": "The seller is verified."},
+                "sealed": _text("The verified name, encrypted."),
+            }
+        ),
+        _object({"status": {"type": "string", "enum": others, "description": "The seller is not verified."}}),
     ]
 
 
@@ -444,12 +465,10 @@ def _allow_any_dispute_reason(schemas: dict[str, JsonSchema]) -> None:
     strict = {"properties": {"reason": dispute["properties"]["reason"]}, "required": ["reason"]}
     schemas[f"{name}Event"]["properties"]["data"] |= strict
     dispute["required"].remove("reason")
-    dispute["properties"]["reason"] = _TEXT | {
-        "description": (
-            "With an API key, control characters and line breaks become spaces, the first"
-            f" {MAX_REASON_LENGTH} characters are kept, and an empty or missing reason becomes `{NO_REASON}`."
-        )
-    }
+    dispute["properties"]["reason"] = _text(
+        "The buyer's complaint. With an API key, control characters and line breaks become spaces, the first"
+        f" {MAX_REASON_LENGTH} characters are kept, and an empty or missing reason becomes `{NO_REASON}`."
+    )
 
 
 def _read_schemas() -> dict[str, JsonSchema]:
@@ -481,15 +500,16 @@ def _object(required: dict[str, JsonSchema], optional: dict[str, JsonSchema] | N
 
 
 def _other_schemas() -> dict[str, JsonSchema]:
-    attributes = dict.fromkeys(("specversion", "id", "source", "type", "datacontenttype"), _TEXT)
+    attributes: dict[str, JsonSchema] = dict.fromkeys(
+        ("specversion", "id", "source", "type", "datacontenttype"), _TEXT
+    )
     data = {
         "type": "object",
         "additionalProperties": True,
         "description": "Its schema is named after `type`, such as `OrderHeld`.",
     }
-    event = _object({**attributes, "time": INSTANT_SCHEMA, "data": data})
+    event = _object(describe_attributes({**attributes, "time": INSTANT_SCHEMA, "data": data}))
     archived = "Earlier `order.funded` and `hold.released` events are archived, and may be missing."
-    reasons = ", ".join(f"`{reason}`" for reason in Reason)
     return {
         "Event": event,
         # The common attributes are for generators that make no unions.
@@ -497,26 +517,50 @@ def _other_schemas() -> dict[str, JsonSchema]:
         "WebhookEvent": event | _union([*OUTGOING, TEST_EVENT]),
         "EventPage": _object(
             {
-                "events": {"type": "array", "items": _ref("FeedEvent")},
-                "next": _TEXT,
+                "events": _array("FeedEvent", "The page's events, which may be none."),
+                "next": _text("Store it once the page is handled, and send it as `cursor`."),
                 "has_more": {"type": "boolean", "description": "Whether to ask again at once."},
             },
             {"complete_from": {**INSTANT_SCHEMA, "description": archived}},
         ),
-        "Key": _object(dict.fromkeys(("kty", "crv", "x", "use", "kid"), _TEXT)),
-        "KeySet": _object({"keys": {"type": "array", "items": _ref("Key")}}),
+        "Key": _object(
+            {
+                "kty": _text("The key type, `OKP`."),
+                "crv": _text("`Ed25519` for signatures, or `X25519` for encryption."),
+                "x": _text("The public key, in unpadded base64url."),
+                "use": _text("`sig` verifies Holdfast's events, and `enc` encrypts `sealed`."),
+                "kid": _text("The key's id."),
+            }
+        ),
+        "KeySet": _object({"keys": _array("Key", "Holdfast's public keys.")}),
         "SellerLinkRequest": _link_request(),
-        "SellerLink": _object({"url": _TEXT, "expires_at": INSTANT_SCHEMA}),
-        "NotAnswered": _object({"detail": _TEXT}),
+        "SellerLink": _object(
+            {
+                "url": _text("The seller page's address, with the link's secret token."),
+                "expires_at": {**INSTANT_SCHEMA, "description": "When the link stops working."},
+            }
+        ),
+        "NotAnswered": _object({"detail": _text("How to get the answer.")}),
+    }
+
+
+def _problem_schemas() -> dict[str, JsonSchema]:
+    reasons = ", ".join(f"`{reason}`" for reason in Reason)
+    return {
         "InvalidField": _object(
-            {"field": _TEXT | {"description": "A path, such as `splits.0.amount`."}, "detail": _TEXT}
+            {"field": _text("A path, such as `splits.0.amount`."), "detail": _text("What is wrong with it.")}
         ),
         "Problem": _object(
-            {"type": _TEXT, "title": _TEXT, "status": {"type": "integer"}, "detail": _TEXT},
+            {
+                "type": _text("Always `about:blank`, as in RFC 9457."),
+                "title": _text("The name of the HTTP status."),
+                "status": {"type": "integer", "description": "The HTTP status."},
+                "detail": _text("What went wrong, in words that may change."),
+            },
             {
                 "reason": {"type": "string", "description": f"One of {reasons}."},
-                "event": _ref("Event"),
-                "errors": {"type": "array", "items": _ref("InvalidField")},
+                "event": _ref("Event") | {"description": "The rejection, if Holdfast has emitted one."},
+                "errors": _array("InvalidField", "The invalid fields."),
             },
         ),
     }

@@ -1,7 +1,7 @@
 """
 The parameters and responses of the routes that only HTTP has. Amounts are minor units.
 
-The docstrings are the OpenAPI document's descriptions.
+The docstrings of models and fields are the OpenAPI document's descriptions.
 """
 
 from datetime import date
@@ -12,6 +12,25 @@ from pydantic import BaseModel, ConfigDict, Field
 from schemas.answers import PaymentInstructions, Waits
 from schemas.fields import ExternalId, Instant, Moment
 from schemas.questions import Cursor
+from schemas.shared_fields import (
+    BuyerId,
+    CaseId,
+    Currency,
+    DestinationId,
+    DisputeId,
+    EndToEndId,
+    Funded,
+    OrderId,
+    Owed,
+    RefundId,
+    ReleaseAt,
+    ScheduleId,
+    SellerId,
+    ShopId,
+    StrictOrderId,
+    StrictSellerId,
+    WithdrawalId,
+)
 
 MAX_ITEMS: Final = 200
 
@@ -58,26 +77,25 @@ class ShopQuery(Resource):
 
 
 class SellerQuery(Resource):
-    seller_id: ExternalId
+    seller_id: StrictSellerId
 
 
 class OrderQuery(Resource):
-    order_id: ExternalId
+    order_id: StrictOrderId
 
 
 class TransferInstructions(Resource, PaymentInstructions):
-    """
-    Where the buyer pays an order.
-
-    `amount` is what is still due. For euros to an IBAN, `qr_text` and `qr_svg` are an EPC QR code.
-    """
+    """Where the buyer pays an order."""
 
     qr_svg: str | None = None
+    """The QR code of `qr_text`, as an SVG picture."""
 
 
 class ListQuery(Resource):
     state: str | None = None
+    """Only items in this state."""
     seller_id: ExternalId | None = None
+    """Only this seller's items."""
     from_: Annotated[Instant | None, Field(alias="from", description="The earliest `created_at`.")] = None
     to: Annotated[Instant | None, Field(description="The first `created_at` that is left out.")] = None
     limit: Annotated[int, Field(ge=1, le=MAX_ITEMS, description="The most items in the page.")] = 50
@@ -110,93 +128,119 @@ class DisputesQuery(ListQuery):
 
 class Listed(Resource):
     state: str
+    """The current state."""
     created_at: Moment
+    """When Holdfast recorded it. Lists are sorted by this time."""
 
 
 class OrderShare(Resource):
-    """With `awaits_delivery`, it is not released before its `order.delivered`, whatever `release_at` is."""
+    """One seller's share of an order."""
 
-    seller_id: str
+    seller_id: SellerId
     amount: int
+    """The seller's share of the order, before commission."""
     refunded: int
-    release_at: Moment
+    """What refunds and resolutions of disputes have taken of it."""
+    release_at: ReleaseAt
     awaits_delivery: bool
+    """True if it is not released before its `order.delivered`, whatever `release_at` is."""
     state: ShareState
+    """The state of its hold."""
 
 
 class ListedOrder(Listed):
-    """`why` names what the order is waiting for, and `reason` why it was rejected."""
+    """An order in a list."""
 
-    order_id: str
+    order_id: OrderId
     state: OrderState
-    buyer_id: str
+    buyer_id: BuyerId
     bank_reference: str
+    """The reference by which the buyer's transfer is matched to this order."""
     amount: int
-    currency: str
-    funded: bool
+    """The order's total."""
+    currency: Currency
+    funded: Funded
     shares: tuple[OrderShare, ...]
+    """One for each hold."""
     why: Waits | None = None
+    """What the order waits for, if anything."""
     reason: str | None = None
+    """Why the order was rejected."""
 
 
 class ListedWithdrawal(Listed):
-    """`why`, `until` and `bank_reason` are those of `withdrawal.status_reported`."""
+    """A withdrawal in a list."""
 
-    withdrawal_id: str
+    withdrawal_id: WithdrawalId
     state: WithdrawalState
-    seller_id: str
-    destination_id: str
+    seller_id: SellerId
+    destination_id: DestinationId
     amount: int
-    currency: str
-    schedule_id: str | None = None
-    end_to_end_id: str | None = None
+    """The requested amount."""
+    currency: Currency
+    schedule_id: ScheduleId | None = None
+    end_to_end_id: EndToEndId | None = None
     why: str | None = None
+    """Why it waits or was rejected: a reason code, `payout_review`, `paused` or `bank`."""
     until: Moment | None = None
+    """When the withdrawal continues automatically."""
     bank_reason: str | None = None
+    """The bank's reason for a failure or return."""
 
 
 class ListedRefund(Listed):
-    """
-    A dispute's refund has the dispute's id. `outstanding` has not reached the buyer yet.
+    """A refund in a list. A dispute's refund has the dispute's id."""
 
-    `corrected_amount` replaces `amount` if operators have corrected the refund.
-    """
-
-    refund_id: str
+    refund_id: RefundId
     state: RefundState
+    """
+    The current state. A card refund is `with_provider` or `partly_refunded` until the provider's reports
+    settle it, and `charged_back` if a chargeback repaid the buyer first.
+    """
     origin: str
-    order_id: str
+    """`refund` for a request, or `dispute` for a dispute's resolution."""
+    order_id: OrderId
     seller_ids: tuple[str, ...]
+    """The sellers whose shares are refunded."""
     amount: int
+    """The requested amount."""
     corrected_amount: int | None = None
+    """Replaces `amount` if operators have corrected the refund."""
     outstanding: int
+    """What has not reached the buyer yet."""
     currency: str | None = None
-    end_to_end_id: str | None = None
+    """The order's currency. Absent if the order is unknown."""
+    end_to_end_id: EndToEndId | None = None
     reason: str | None = None
+    """Why the refund was rejected, or has failed."""
     ended_at: Moment | None = None
+    """When the refund reached its outcome."""
 
 
 class ListedDispute(Listed):
-    """
-    `complaint` is the `reason` of `dispute.opened`; `reason` says why the dispute was rejected.
+    """A dispute. One with a `case_id` is no complaint: Holdfast has opened it to freeze a card loss."""
 
-    One with a `case_id` is no buyer's complaint: Holdfast has opened it to freeze that card case's money.
-    """
-
-    dispute_id: str
+    dispute_id: DisputeId
     state: DisputeState
-    order_id: str
+    order_id: OrderId
     seller_ids: tuple[str, ...]
+    """The sellers whose holds it has frozen."""
     complaint: str
-    case_id: str | None = None
+    """The `reason` of `dispute.opened`."""
+    case_id: CaseId | None = None
     frozen: int
+    """What it still freezes."""
     currency: str | None = None
+    """The order's currency. Absent if the order is unknown."""
     reason: str | None = None
+    """Why the dispute was rejected."""
     resolved_at: Moment | None = None
+    """When the dispute was resolved."""
 
 
 class ListPage(Resource):
     as_of: Moment
+    """The time that the page describes."""
     next: Annotated[
         str | None, Field(description="Present until the list ends, also after a short or empty page.")
     ] = None
@@ -206,186 +250,257 @@ class OrderPage(ListPage):
     """The shop's orders, latest first. An order is listed once it is held or rejected."""
 
     items: tuple[ListedOrder, ...]
+    """This page's orders."""
 
 
 class WithdrawalPage(ListPage):
     """The shop's withdrawals, latest first."""
 
     items: tuple[ListedWithdrawal, ...]
+    """This page's withdrawals."""
 
 
 class RefundPage(ListPage):
     """The shop's refunds, latest first."""
 
     items: tuple[ListedRefund, ...]
+    """This page's refunds."""
 
 
 class DisputePage(ListPage):
     """The shop's disputes, latest first."""
 
     items: tuple[ListedDispute, ...]
+    """This page's disputes."""
 
 
 class Commission(Resource):
-    """
-    In `fees`, the commission at the release, or until then on what is still held.
+    """The shop's commission on one seller's share."""
 
-    In `net_fees`, the commission charged so far, less what refunds and chargebacks returned.
-    """
-
-    seller_id: str
+    seller_id: SellerId
     amount: int
+    """The commission."""
 
 
 class UnappliedPayment(Resource):
-    """A buyer's transfer of `amount`, such as a duplicate, and where its part is that funds no order."""
+    """A buyer's transfer that does not fund the order, or only in part, such as a duplicate."""
 
     booked_at: Moment
+    """When the bank booked the transfer."""
     amount: int
-    currency: str
+    """The transfer's whole amount."""
+    currency: Currency
     in_suspense: int
+    """The part that waits in suspense."""
     returning: int
+    """The part that is on its way back to the payer."""
     returned: int
+    """The part that the bank has paid back."""
 
 
 class CaseShare(Resource):
-    seller_id: str
+    seller_id: SellerId
     amount: int
+    """The most that this seller bears, before commission."""
 
 
 class CardCase(Resource):
-    """
-    A refund, an inquiry or a dispute, as its notices add up. `occurred_at` is the provider's time.
+    """A card refund, inquiry or dispute, as its notices add up."""
 
-    `amount` is absent if the provider stated it in another currency than the order's.
-    """
-
-    case_id: str
+    case_id: CaseId
     kind: Literal["refund", "inquiry", "dispute"]
+    """What the provider has reported."""
     outcome: Literal["open", "ended", "lost", "won", "refunded", "failed"]
+    """Its latest state at the provider."""
     amount: int | None = None
+    """Absent if the provider stated it in another currency than the order's."""
     occurred_at: Moment
+    """The provider's time of that outcome."""
     shares: tuple[CaseShare, ...]
+    """The sellers whom the notices name."""
 
 
 class OrderDetails(Resource):
     """What `GET /v1/order` adds to `order.status_reported`."""
 
-    buyer_id: str
+    buyer_id: BuyerId
     bank_reference: str
+    """The reference by which the buyer's transfer is matched to this order."""
     paid_at: Moment
+    """The `paid_at` of `order.paid`."""
     fees: tuple[Commission, ...]
+    """Each seller's commission at the release, or until then on what is still held."""
     net_fees: tuple[Commission, ...]
+    """
+    The commission charged so far, less what refunds and chargebacks returned. At 10 %, a release of 60.00
+    earns 6.00, and a later refund of 30.00 leaves 3.00.
+    """
     disputes: tuple[ListedDispute, ...]
+    """The order's disputes, latest first, including the freezes of card losses."""
     cases: tuple[CardCase, ...]
+    """The card refunds, inquiries and disputes that the shop's notices add up to."""
     provider: str | None = None
+    """For a card payment, the provider's registered name."""
     provider_reference: str | None = None
+    """For a card payment, the provider's id of the payment."""
     provider_fee: int | None = None
+    """The provider's fees for this order, once they are booked."""
     provider_refunded: int
+    """
+    What the provider has refunded beyond the declared refunds, which are in each hold's `refunded`. It
+    includes commission, and counts only what sellers bear.
+    """
     charged_back: int
+    """
+    What chargebacks have taken, less reversals. It includes commission, and counts only what sellers bear,
+    unless the whole payment is reversed.
+    """
     unapplied_payments: tuple[UnappliedPayment, ...]
+    """
+    The buyer's transfers that do not fund the order, or only in part. An unmatched one that arrived before
+    the order and has another amount is left out, so that a shop cannot read other people's transfers by
+    guessing references.
+    """
 
 
 class SellerAccount(Resource):
-    """
-    `is_closed` means that the bank has reported it closed. Withdrawals wait until `cooling_off_until`.
+    """One of a seller's bank accounts."""
 
-    The seller cannot withdraw to an account that `is_by_operators`.
-    """
-
-    destination_id: str
+    destination_id: DestinationId
     masked: str
+    """The account's number, with most characters hidden."""
     added_at: Moment
+    """When the account was added."""
     is_closed: bool
+    """True if the bank has reported it closed."""
     is_by_operators: bool
+    """True if operators registered it. The seller cannot withdraw to it."""
     cooling_off_until: Moment | None = None
+    """Until when withdrawals to it wait."""
 
 
 class SellerFunds(Resource):
-    """`withdrawable` is the available balance less the holdback, and `minimum` the smallest withdrawal."""
+    """A seller's money in one currency."""
 
-    currency: str
+    currency: Currency
     withdrawable: int
+    """The available balance, less what is held back."""
     minimum: int
+    """The smallest withdrawal."""
     held: int
-    owed: int
+    """What is in escrow, before commission."""
+    owed: Owed
 
 
 class SellerSchedule(Resource):
-    """An active schedule has `next_payday`, and an ended one `end_reason`."""
+    """A payout schedule."""
 
-    schedule_id: str
-    destination_id: str
-    currency: str
+    schedule_id: ScheduleId
+    destination_id: DestinationId
+    currency: Currency
     interval: str
+    """`daily`, `weekly` or `monthly`."""
     day: int | None = None
+    """The UTC day of the week, from 1 (Monday), or of the month."""
     next_payday: date | None = None
+    """The next due day of an active schedule."""
     end_reason: str | None = None
+    """For an ended schedule, the `reason` of `seller.schedule_ended`."""
 
 
 class SellerProfile(Resource):
-    """
-    Whether a seller can withdraw now, and if not, why. A lock without `locked_until` needs an operator.
-
-    `passkey_set_at` is when the seller's current passkey was registered, if they have one.
-    """
+    """Whether a seller can withdraw now, and if not, why."""
 
     as_of: Moment
-    seller_id: str
+    """The time that the answer describes."""
+    seller_id: SellerId
     can_withdraw: bool
+    """True if `blocked_by` is empty. A withdrawal can still need manual review."""
     blocked_by: tuple[Obstacle, ...]
+    """All that keeps the seller from withdrawing. A silent freeze is not shown."""
     accounts: tuple[SellerAccount, ...]
+    """The seller's bank accounts."""
     balances: tuple[SellerFunds, ...]
+    """One for each currency."""
     schedules: tuple[SellerSchedule, ...]
+    """Each currency's active schedule, or else its latest."""
     enrolled_at: Moment | None = None
+    """When the seller enrolled, if they have."""
     passkey_set_at: Moment | None = None
+    """When the seller's current passkey was registered, if they have one."""
     locked_until: Moment | None = None
+    """When a lock after wrong passwords ends. A lock without it needs an operator."""
     verification: Literal["verified", "unverified", "expired"] | None = None
+    """The seller's KYC status, if the shop requires verification."""
 
 
 class ShopTerms(Resource):
-    """An unpaid transfer order expires after `unpaid_days`. That and `return_after_days` are 0 if off."""
+    """The shop's settings, which operators change with `holdfast shop update`."""
 
     protection_days: int
+    """The length of the protection period, unless an order has its own."""
     period_starts: str
+    """When the period starts: at `payment`, `funding` or `delivery`."""
     delivery_days: int
+    """The days after which a delivery is overdue, if periods start at delivery."""
     postpone_days: int
+    """The days beyond `delivery_days` to which the shop may postpone a delivery."""
     release_undelivered: bool
+    """Whether the period starts when a delivery is overdue, so that a seller is paid without one."""
     refund_days: int
+    """The days after a release in which refunds are still accepted."""
     funding: str
+    """`confirmed` releases only funded orders, and `announced` also others."""
     fee_bps: int
+    """The shop's commission in basis points: 100 is 1 %."""
     requires_verification: bool
+    """Whether only verified sellers are paid."""
     require_passkey: bool
+    """Whether a seller needs a passkey to add a bank account."""
     scheduled_payouts: bool
+    """Whether sellers may set payout schedules."""
     accept_overpayments: bool
+    """Whether a larger transfer, or several that add up, fund the order whose reference they have."""
     return_after_days: int
+    """
+    The days after which a surplus, a duplicate or a transfer for a cancelled order goes back to its payer. 0
+    is never.
+    """
     unpaid_days: int
+    """The days after which an unpaid transfer order is cancelled. 0 is never."""
 
 
 class ShopFunds(Resource):
-    """
-    The platform balance is `fees` plus `recovered`, and `payable` is the part that can be paid out.
+    """The shop's platform balance in one currency, which is `fees` plus `recovered`."""
 
-    `provider_fees` is the total that payment providers have charged, and is already deducted from `fees`.
-    `deposit_needed` is as of the last overdue scan.
-    """
-
-    currency: str
+    currency: Currency
     fees: int
+    """Commission and deposits, less costs and payouts."""
     recovered: int
+    """The balance of clawbacks from sellers, including what they still owe."""
     payable: int
+    """The part of the platform balance that can be paid out."""
     owed_by_sellers: int
+    """The sum of sellers' debts."""
     provider_fees: int
+    """The total that payment providers have charged. It is already deducted from `fees`."""
     provider_reserve: int
+    """What payment providers withhold."""
     deposit_needed: int
+    """The deposit that waiting work needs, as of the last overdue scan."""
 
 
 class ShopProfile(Resource):
     """The shop's terms, and its platform balance in each currency."""
 
     as_of: Moment
-    shop_id: str
+    """The time that the answer describes."""
+    shop_id: ShopId
     state: Literal["active", "suspended", "closing"]
+    """The shop's state. Only an `active` shop can send new orders."""
     payouts_paused: bool
+    """Whether this shop's payouts, or all, are paused."""
     terms: ShopTerms
+    """The shop's settings."""
     balances: tuple[ShopFunds, ...]
+    """The platform balance in each currency."""

@@ -10,6 +10,7 @@ from holdfast.gateway.resources import MAX_ITEMS, ListPage, Resource
 from ledger.ids import SellerId, ShopId
 from schemas.fields import ExternalId, Instant
 from schemas.questions import MAX_STATEMENT_DAYS, Cursor
+from schemas.shared_fields import Currency
 from workers.query.sellers.balances import FIRST_KEY, find_keys
 from workers.query.sellers.sales import sum_sales
 from workers.query.service.decisions import read_cursor, write_cursor
@@ -21,30 +22,42 @@ class SellerTotalsQuery(Resource):
     from_: Annotated[Instant, Field(alias="from", description="The start of the period.")]
     to: Annotated[Instant, Field(description="The first moment after the period.")]
     seller_id: ExternalId | None = None
+    """Only this seller. The default is all."""
     limit: Annotated[int, Field(ge=1, le=MAX_ITEMS, description="The most items in the page.")] = 50
     cursor: Annotated[Cursor | None, Field(description="The previous page's `next`.")] = None
 
 
 class SellerTotal(Resource):
-    """`fees` is the commission, less what was returned. `net` is `gross` less fees, refunds and clawbacks."""
+    """One seller's totals in one currency."""
 
     seller_id: str
-    currency: str
+    """The shop's id of the seller."""
+    currency: Currency
     orders: int
+    """The number of sales. A sale counts when its hold ends."""
     gross: int
+    """The price of those sales, without what was never paid."""
     fees: int
+    """The shop's commission, less what was returned."""
     refunds: int
+    """Refunds, less those cancelled or reversed."""
     clawbacks: int
+    """Chargebacks and operators' clawbacks, less those reversed."""
     net: int
+    """`gross` less `fees`, `refunds` and `clawbacks`."""
     credits: int
+    """The shop's credits to the seller, in addition to `net`."""
     carried_over: int
+    """Balances from the shop's previous system, in addition to `net`."""
 
 
 class SellerTotalsPage(ListPage):
     """Each seller's sales, refunds and commission in a period. Once `final`, they never change."""
 
     final: bool
+    """True if no movement can be added to the period."""
     items: tuple[SellerTotal, ...]
+    """One for each seller and currency."""
 
 
 def read_seller_totals(snapshot: Snapshot, shop_id: ShopId, query: SellerTotalsQuery) -> SellerTotalsPage:

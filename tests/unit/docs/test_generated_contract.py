@@ -181,8 +181,17 @@ def _shown_events() -> list[tuple[str, dict[str, Any]]]:
 DOCUMENTED_EVENTS = _shown_events()
 
 
-def test_docs_yield_more_example_events_than_there_are_event_types() -> None:
-    assert len(DOCUMENTED_EVENTS) > len(TYPES)
+def test_the_contracts_example_event_is_found() -> None:
+    assert "docs/reference/contract.md: order.paid" in dict(DOCUMENTED_EVENTS)
+
+
+def test_event_reference_shows_the_example_of_every_type() -> None:
+    page = (DOCS / "reference/events.md").read_text()
+    shown = [
+        json.loads(block) for block in re.findall(r"^```json\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
+    ]
+    examples = [*(example_event(type_)["data"] for type_ in TYPES), *SEALED_EXAMPLES.values()]
+    assert [example for example in examples if example not in shown] == []
 
 
 @pytest.mark.parametrize("event", [pytest.param(event, id=where) for where, event in DOCUMENTED_EVENTS])

@@ -48,14 +48,26 @@ def test_contract_page_lists_every_request_type_and_only_existing_answer_types()
 
 
 def test_event_reference_gives_nested_fields_with_their_limits() -> None:
+    inbound = section("reference/events.md", "Inbound events")
     assert {
-        "| `protection_days` | no | integer, 3 to 7 |",
-        "| `splits` | yes | array, 1 to 64 items |",
-        "| `splits[].fee` | no | integer, 0 to 10^15 |",
-        "| `opening` | yes | integer, -10^18 to 10^18 |",
-        "| `destination.iban` | if `type` is `iban` | string, up to 50 characters |",
-        "| `destination.address.town` | yes | string, 1 to 35 characters |",
-    } <= set(section("reference/events.md", "Inbound events").splitlines())
+        ("`protection_days`?", "integer, 3 to 7"),
+        ("`splits`", "array, 1 to 64 items"),
+        ("`splits[].fee`?", "integer, 0 to 10^15"),
+        ("`opening`", "integer, -10^18 to 10^18"),
+        ("`destination.iban` (for `iban`)", "string, up to 50 characters"),
+        ("`destination.address.town`", "string, 1 to 35 characters"),
+    } <= set(re.findall(r"^\| (.+?) \| (.+?) \|", inbound, flags=re.MULTILINE))
+
+
+def test_event_reference_names_every_field_and_explains_each_shared_one() -> None:
+    explained = {name for [name] in cells(section("reference/events.md", "Shared fields"), 0)}
+    for type_, model in (INBOUND | OUTGOING).items():
+        text = section("reference/events.md", type_, "###")
+        shared = re.findall(r"`(\S+)`", " ".join(re.findall(r"^Shared fields: .+", text, flags=re.MULTILINE)))
+        own = re.findall(r"^\| `(\S+)`", text, flags=re.MULTILINE)
+        fields = {field.alias or name for name, field in model.model_fields.items()}
+        assert fields <= {*shared, *own}, type_
+        assert {path.rpartition(".")[2] for path in shared} <= explained, type_
 
 
 def test_contract_explains_every_rejection_reason() -> None:
