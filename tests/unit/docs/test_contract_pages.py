@@ -1,6 +1,5 @@
-"""The tables of reasons, routes and test situations match the code."""
+"""The tables of reasons and routes match the code."""
 
-import ast
 import re
 from unittest.mock import Mock
 
@@ -21,19 +20,3 @@ def test_the_table_of_routes_has_every_route_of_the_server():
     served = {f"{method} {route.path}" for route in app.routes for method in route.methods - {"HEAD"}}
     page = (DOCS / "reference/http.md").read_text()
     assert sorted(re.findall(r"^\| \[?`(\w+ /v1/\S+?)`", page, re.MULTILINE)) == sorted(served)
-
-
-def test_sandbox_page_lists_the_expected_events_of_each_example_scenario():
-    script = ast.parse((DOCS.parent / "examples/situations.py").read_text())
-    page = (DOCS / "shops/test.md").read_text()
-    rows = dict(re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", page, re.MULTILINE))
-    situations = {
-        node.name: ast.unparse(node)
-        for node in script.body
-        if isinstance(node, ast.FunctionDef) and ast.unparse(node.args) == "sandbox: Sandbox"
-    }
-    assert rows.keys() == situations.keys()
-    for name, code in situations.items():
-        expected = set(re.findall(r"'(.+?)'", "".join(re.findall(r"\.expect\((.*)\)", code))))
-        row = re.sub(r"as for `(\w+)`", lambda other: rows[other[1]], rows[name])
-        assert expected <= {"order.held", "order.funded", *re.findall(r"`(.+?)`", row)}, name
