@@ -1,4 +1,12 @@
-"""Runs installations with three years of history and with a tenth; see docs/internals/performance.md."""
+"""
+Runs installations with three years of history and with a tenth; `--large 10000` runs both at a tenth.
+
+It copies a finished marketplace simulation into the past: 200,000 orders, with a signed chain head every
+minute and two bank files an hour. Each installation then has an idle minute, 50 new orders and a payout, and
+the rows read, CPU time and peak memory are printed. It fails if the older one reads over 1.5 times the rows,
+or if a process exceeds the deployment files' memory limit. Copies have no valid signatures, so the audit and
+retention are timed on orders that are really traded.
+"""
 
 import asyncio
 import json

@@ -2,6 +2,30 @@
 The measurements that can be compared between commits, each as a sequence of named steps.
 
 A step sends a fixed number of orders, so both commits' tables have the same size at every step.
+
+counts         log records and buffers for an order, with single events and in batches
+    loopback       a lone order, the lifecycle without its protection period, and idle cost
+    network        a lone order's time and round trips to PostgreSQL, including the API's polls
+    http-webhooks  orders by HTTP with answers as webhooks: the rate, each process's CPU, and a lone order
+    connector      the connector's CPU for a camt.053 of `--entries` credits, and the time to the first and
+                   the last `order.funded`; at most three rounds, in which no hold is released
+    tables         the CPU of `holdfast statement` for one of ten shops with 40,000 orders in all
+    commands       the CPU of ten commands with little to do; those that would write name an unknown record
+    rest           an idle installation's CPU, SQL statements and write-ahead log, for a minute a round
+    months         the console's page of two months, on 210,000 orders in three years and on a tenth of both
+    audit          the CPU of `holdfast audit`, with PostgreSQL's, on 60,000 traded orders
+    steady         each pool's cost at 100 orders a second
+    copies         one, two and four of each worker, also with card orders and with one very large seller
+    slow-bank      the same copies making 10,000 scheduled payouts through a bank that takes 200 ms
+
+A plain run includes `http-webhooks`, `connector`, `tables`, `commands` and `months`. `network` and the last
+three add 2 ms of round trip to both servers, through a proxy whose CPU is not counted. The last three report
+deadlocks, retries, lock waits and the busiest copy's share; `postgres.log` has each wait of 1 ms or more.
+
+With `--against`, both commits run on the same Python, each with the packages of its own lock file. A ratio is
+the geometric mean of its rounds, and an even number of rounds lets each commit go first equally often.
+`counts` has one round and includes periodic work, so compare only runs with the same `--seconds`. With 300, a
+commit differs from itself by 2 %, and with the default by 7 %.
 """
 
 import statistics

@@ -170,7 +170,7 @@ def headline(results: Results) -> str:
 
 def write_docs(results: Results) -> None:
     """Replace the marked results in docs/internals/performance.md and README.md."""
-    # docs/operate/retention.md states the storage figures.
+    # docs/operate/backup.md states the storage figures.
     shown = replace(
         results,
         storage=None,
@@ -193,7 +193,8 @@ def write_webhook_docs(results: Results) -> None:
         f"That is the median of {len(rates)} rounds,"
         f" which ranged from {min(rates):,.0f} to {max(rates):,.0f}."
     )
-    page = "\n\n".join([_comparison_table(comparison), _origin(results)])
+    # The manual has this commit's figures, and no comparison with another.
+    page = "\n\n".join([_comparison_table(replace(comparison, theirs=None)), _origin(results)])
     _write_marked(HTTP_WEBHOOKS, page=page, readme=summary)
 
 

@@ -3,7 +3,7 @@ Normalization of references and account numbers, and attribution of a credit to 
 
 People and banks write the same reference in several ways, such as in groups of four or in lower case. So
 comparisons ignore spaces and the case of a-z; every other character counts. See
-docs/reference/bank-entries.md.
+docs/internals/bank.md.
 """
 
 import hashlib

@@ -1,8 +1,33 @@
 """
 The safeguarding requirement: the money of buyers, sellers and shops due in client accounts at day's end.
 
-docs/finance/safeguarding.md defines each figure, and docs/internals/safeguarding.md follows one day through
-the steps.
+docs/finance/safeguarding.md defines each figure. `read_requirement` reads the facts from one snapshot of the
+postings, never from the rollup, and the pure functions of `decisions` allocate them.
+
+Take a released sale of 200.00 with a commission of 20.00, whose seller has withdrawn 50.00. The bank recalls
+the 200.00 on Monday, and Holdfast books the recall and its clawback on Tuesday. For Monday:
+
+1. `find_cutoff` finds the cash postings whose bank day is on the other side of midnight. The recall counts.
+   The clawback moves no cash, so it does not.
+2. `read_balances`, `read_suspense` and `read_in_transit` add up the accounts, the credits in suspense and the
+   settlements that midnight divides: `available` is 130.00, and `fees` 20.00.
+3. `find_unfunded_orders` finds that 200.00 are missing.
+4. `allocate_missing` takes that off what is still in escrow. Nothing is, so the shop has lost 200.00.
+5. `find_later_clawbacks` finds the later clawbacks of money released by then: one, which took 130.00.
+6. `allocate_clawbacks` counts those of the day's reversals, up to what the seller had: 130.00 move from the
+   seller to the shop.
+7. `sum_requirement` adds up the shops, none below 0: 20.00 + 130.00 - 200.00 count as 0.00.
+
+Nothing is owed, but the bank's balance is -50.00, so the shortfall is 50.00.
+
+A card loss that waits for its sellers' names has no clawback yet. `find_exposed_shares` and
+`find_covered_minor` then replace steps 5 and 6, and count what its sellers could withdraw on that day. They
+still do once the loss is divided, so that the day's figures stay.
+
+Memory holds each shop's balances, the ids of step 1, the clawbacks of step 5, and 1,000 orders at a time.
+
+A change must keep the figures that earlier releases printed. If a new kind of cause changes an order's money,
+add it to `CAUSES_OF_ORDERS`; tests/unit/accounting/safeguarding/test_order_causes.py fails until then.
 """
 
 from collections import defaultdict

@@ -151,7 +151,7 @@ class _Batch(Struct, frozen=True):
 
 class Ingress:
     """
-    Verifies deliveries as docs/internals/messaging.md says: returns authentic events, quarantines the rest.
+    Verifies deliveries as docs/reference/contract.md says: returns authentic events, quarantines the rest.
 
     `now` returns the database's time, used to check timestamps and keys: a worker's clock may be wrong.
     `earliest_arrivals` returns the earliest time at which each delivery can have reached the broker, or None

@@ -1,4 +1,19 @@
-"""Send probes to the queues that work waits for, and log why a queue's watermark does not advance."""
+"""
+Send probes to the queues that work waits for, and log why a queue's watermark does not advance.
+
+Probes are sent only while work waits, when a deadline ends, and after a possible gap in the stream. Every
+consumer must report, so that a hung worker's prefetched messages cannot be overtaken. A consumer whose lease
+has ended is not awaited (`infra.rabbitmq.leases`). A consumer reconnects after 8 seconds without an answer
+from the queue's leader, and a publisher after 12 seconds without a confirm.
+
+Behind a backlog, work waits only for the messages that arrived before it, with two limits:
+
+- Only the leases then show that every consumer has reported. They are unreliable for one lease period after a
+  consumer is killed, the queue has had no consumer, or the database fails over. Work then waits until that
+  period or the backlog ends.
+- The probe has the lowest priority, so that it overtakes no message. RabbitMQ 4.3 lets later messages
+  overtake it, and delivers it only once the backlog is gone.
+"""
 
 import math
 import time

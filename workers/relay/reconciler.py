@@ -3,6 +3,15 @@ The overdue scan (`sweep`): find stuck work and resume it with the ordinary comm
 
 In a healthy system the scan finds nothing; `holdfast_swept_total` counts its finds. It sends nothing to a
 queue with a backlog, because the work may be queued rather than lost.
+
+A round first asks in one statement which kinds of work have open rows, and skips the others, except every
+five minutes. It takes up to 5,000 rows of each kind. A lost timer is replaced a grace period after it was
+due, or after its order was funded if that is later. A lost query is not replaced: the shop asks again.
+
+A queue's depth omits the commands that workers have received. So the scan skips password checks while a
+worker is checking an overdue one, and under load it can still repeat a command, which changes nothing. It
+logs no `swept` for releases if a command for any of them was sent within the grace period, or if the escrow
+workers are more than half of that behind.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -93,7 +93,14 @@ def hold_funds(transactions: Transactions, commands: Sequence[HoldFunds], *, day
 # A day's holds may come due within a minute, and must not delay new orders.
 @batch_actor(queue=ESCROW_RELEASE, message=ReleaseHold, low_priority=True)
 def release_hold(transactions: Transactions, commands: Sequence[ReleaseHold]) -> None:
-    """Release due holds. An early timer is rescheduled; a superseded or duplicate one changes nothing."""
+    """
+    Release due holds. An early timer is rescheduled; a superseded or duplicate one changes nothing.
+
+    An order that is held on Monday has a timer for Thursday. If its credit starts the period on Tuesday, that
+    sets one for Friday, and Thursday's ends without locking the hold. It is rescheduled only if the release
+    is nearer than clocks may differ (`HOLDFAST_CLOCK_MAX_OFFSET_SECONDS`, but at least 30 seconds). The
+    overdue scan replaces Friday's timer if that is lost, or fires earlier than that.
+    """
     hold_ids = each_once(chain.from_iterable(command.hold_ids for command in commands))
     done = transactions.run("release_hold", lambda work: _release_due(work, hold_ids))
     _report(done)

@@ -3,6 +3,22 @@ Each seller's sales, refunds, clawbacks, commission, credits and carry-overs: li
 
 The figures come from the SQL function `seller_movements`. It and the facts that it builds on, such as
 `taken_from_hold`, `order_funding` and `never_captured`, are in infra/postgres/definitions/functions/.
+
+No total is stored. Take an order of 100.00 with a commission of 10 %. 40.00 is refunded on 3 December, the
+hold is released on the 8th, and 30.00 more is refunded on 5 January.
+
+1. `seller_movements` finds the holds for which something was booked in the period.
+2. `taken_from_hold` lists what was taken before the release: the refund of 40.00.
+3. `hold_totals` finds when the hold ended: at its release, or when refunds and chargebacks left nothing of a
+   paid order (`order_funding`). Here that is the 8th.
+4. It takes what the buyer never paid (`never_captured`) off the price and the refunds. Here `gross` stays
+   100.00, and `refunds` 40.00. Had only 60.00 been captured, they would be 60.00 and 0.00.
+5. If the hold had ended before and was reopened, `seller_movements` subtracts what was counted then. A
+   release adds its commission: `fees` is 6.00.
+6. `changes_after_release` adds what was taken or given back later: in January, `refunds` is 30.00 and `fees`
+   -3.00.
+
+Each function runs alone in `psql`, and its file has an example. A sale's `cause_id` is the hold's id.
 """
 
 from collections.abc import Iterator, Sequence

@@ -35,7 +35,7 @@ def test_watermark_advances_in_a_backlog_but_never_past_an_unfinished_message(
 ):
     """
     On RabbitMQ 4.3, later messages of default priority overtake the probe that advances the
-    watermark. See docs/internals/messaging.md.
+    watermark. See workers/relay/probing.py.
     """
     monkeypatch.setattr(probing, "STALLED_SECONDS", 0)
     declaring.apply(broker_url, DAY_SECONDS)
