@@ -31,7 +31,8 @@ from tests.workflow_support.memory_folders import link_into_memory
 from tests.workflow_support.scheduling import FilesLongestFirst, longest_first
 
 pytest_plugins = [
-    f"tests.workflow_support.{name}" for name in ("audited_commands", "durations", "suites", "worker_roles")
+    f"tests.workflow_support.{name}"
+    for name in ("suites", "cached_plans", "audited_commands", "durations", "worker_roles")
 ]
 
 shortcuts.cache_setup_work()

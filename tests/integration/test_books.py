@@ -1,7 +1,11 @@
 """The tests' ledger check stays fast with many orders, and finds a single wrong hold."""
 
+import pytest
+
 from tests.workflow_support.books import ARE_BROKEN, find_violations
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
+
+pytestmark = pytest.mark.custom_plans
 
 ORDERS = 2_000
 

@@ -1,6 +1,8 @@
 """
 Run the audit after every operator command of the integration tests; a pytest plugin.
 
+A command that only sets a test up is audited until it has passed once in the process.
+
 A test fails if a command leaves a violation that was not there before it: fixtures take shortcuts that the
 audit rightly reports. A whole run of the suite `system` fails if a writing command was never audited after
 changing something, so a new command cannot stay out.
@@ -31,6 +33,7 @@ _NOTHING_TO_AUDIT = {"database roles", "topology apply", "topology prune"}
 # The audit must fail until a declared loss is resolved, as after a detected one.
 _INTENDED = {"recover declare": "nothing_is_forgotten"}
 _PROPERTY = "audited_command"
+_IS_SET_UP = pytest.StashKey[bool]()
 _SELECTING_OPTIONS = ("keyword", "markexpr", "lf", "collectonly", "ignore", "ignore_glob", "deselect")
 _INTEGRATION = Path(__file__).parent.parent / "integration"
 
@@ -121,12 +124,19 @@ def _audit_after_each_command(request: pytest.FixtureRequest, monkeypatch: pytes
         # Commands that race each other have no state of their own to audit.
         if name is None or threading.current_thread() is not threading.main_thread():
             return main(arguments)
+        if name in _audited and not request.node.stash.get(_IS_SET_UP, default=False):
+            return main(arguments)
         exit_code, executed = connect(database_url).run(lambda: main(arguments), _INTENDED.get(name))
         if executed is not None and exit_code == 0:
             request.node.user_properties += [(_PROPERTY, command_name) for command_name in (name, *executed)]
         return exit_code
 
     monkeypatch.setattr(cli, "main", audited)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    item.stash[_IS_SET_UP] = True
 
 
 def _writing_command(arguments: Sequence[str]) -> str | None:

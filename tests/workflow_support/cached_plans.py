@@ -1,12 +1,19 @@
-"""Keep the plans of the tests' sessions: planning a statement takes far longer than reading a test's rows."""
+"""
+Keep the plans of the tests' sessions: planning a statement takes far longer than reading a test's rows.
+
+Also a pytest plugin. The sessions of an integration test plan each statement once, for any parameters. A file
+that measures plans or the rows read has the marker `custom_plans`, and its sessions plan as a worker's do.
+"""
 
 import weakref
 from contextlib import contextmanager
 
+import pytest
 from sqlalchemy import Engine, event, text
 
 from accounting.audit.run import run_audit
 from infra.postgres.prepared_statements import keep_prepared_statements
+from tests.workflow_support.suites import TESTS
 
 # For a login that may not set `session_replication_role`.
 _TRIGGERS_OFF = """
@@ -19,12 +26,32 @@ _TRIGGERS_ON = """
 """
 
 _replicas = weakref.WeakKeyDictionary()
+_uses_generic_plans = False
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "custom_plans: the file's sessions plan as those of a worker do")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    global _uses_generic_plans  # noqa: PLW0603 - engines are built in fixtures of any scope, and in threads
+    is_integration = item.path.is_relative_to(TESTS / "integration")
+    _uses_generic_plans = is_integration and item.get_closest_marker("custom_plans") is None
 
 
 def keep_plans(engine):
     """Keep prepared statements as a worker does, until a session creates a temporary table."""
     keep_prepared_statements(engine)
     event.listen(engine, "before_cursor_execute", _discard_plans_for_a_temporary_table)
+    if _uses_generic_plans:
+        event.listen(engine, "connect", _force_generic_plans)
+
+
+def _force_generic_plans(driver, _record):
+    driver.execute("SET plan_cache_mode = force_generic_plan")
+    driver.commit()
+    driver.prepared_max = 1_000
 
 
 def _discard_plans_for_a_temporary_table(connection, _cursor, statement, *_):

@@ -53,7 +53,7 @@ every_seconds = 1
 settle_seconds = 0
 """
 TABLES = (
-    "payment_files, transfers, returns, announced_returns, received_files, lines, statements, open_batches,"
+    "returns, transfers, payment_files, announced_returns, received_files, lines, statements, open_batches,"
     " breakdowns, extracts, settlement_parts, loss_checks, payment_decisions, payee_mismatches,"
     " file_requests, file_answers, debited_ids,"
     " added_files, reading_terms, previews, payer_requests"
@@ -206,7 +206,8 @@ class Connector:
 
     def forget_everything(self) -> None:
         """Simulate a database restore to before the connector's first day."""
-        self.execute("TRUNCATE " + ", ".join(f"connector.{table}" for table in TABLES.split(", ")))
+        # TRUNCATE would discard every plan that reads one of these tables.
+        self.execute(";".join(f"DELETE FROM connector.{table}" for table in TABLES.split(", ")))
 
 
 class Bank(Connector):

@@ -6,6 +6,8 @@ from sqlalchemy import text
 from accounting.reconciliation.standing_rule_store import buyers_orders_sql, quoted_orders_sql
 from workers.recovery.store import find_open_credits
 
+pytestmark = pytest.mark.custom_plans
+
 # Of 4,000 orders, the last 1,000 are unpaid. Every tenth reference has a hyphen.
 _HISTORY = """
     INSERT INTO payments (payment_id, shop_id, order_id, event_id, content_hash, state, buyer_id,

@@ -8,6 +8,8 @@ from sqlalchemy import text
 from accounting.reconciliation.standing_rule_store import buyers_orders_sql
 from workers.payment.settlements.store import find_unnamed_credits
 
+pytestmark = pytest.mark.custom_plans
+
 CREDIT = UUID(int=1)
 BURST = 5_000
 _ADD_ORDERS = text("""

@@ -16,6 +16,8 @@ from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS
 from workers.relay.store import find_stuck_refunds
 
+pytestmark = pytest.mark.custom_plans
+
 OPEN = 20
 FINISHED = 1_000
 ADD_HISTORY = f"""

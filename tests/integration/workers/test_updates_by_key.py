@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from sqlalchemy import event
 
 from tests.workflow_support.events import (
@@ -14,6 +15,8 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.schemas import in_schema
+
+pytestmark = pytest.mark.custom_plans
 
 _UPDATE = re.compile(r"\s*UPDATE (payments|holds|bank_credits|bank_debits)\b.*\bunnest\(", re.DOTALL)
 

@@ -28,6 +28,8 @@ from tests.workflow_support.harness import Harness
 from workers.payment.statement_entries import overdue_store
 from workers.relay import store
 
+pytestmark = pytest.mark.custom_plans
+
 BATCH = 10
 BACKLOG = 1_500
 ROWS_READ = """

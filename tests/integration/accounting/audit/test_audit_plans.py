@@ -8,10 +8,13 @@ kinds of join the planner is told to avoid.
 import re
 from itertools import takewhile
 
+import pytest
 from sqlalchemy import text
 
 from accounting.audit.run import CHECKS
 from infra.postgres.lookups import FENCE
+
+pytestmark = pytest.mark.custom_plans
 
 # They grow with shops, operators and incidents, or are trimmed; they do not grow with trade.
 SMALL = {

@@ -16,6 +16,8 @@ from accounting.reconciliation.suspense import (
 )
 from ledger.states import RefundState, TransferState
 
+pytestmark = pytest.mark.custom_plans
+
 _STATES = ", ".join(f"('{state}')" for state in sorted({*TransferState, *RefundState}))
 
 

@@ -45,6 +45,8 @@ from tests.workflow_support.harness import Harness
 from workers.payment.statement_entries.store import close_statements
 from workers.relay.days import Days, must_pause
 
+pytestmark = pytest.mark.custom_plans
+
 WHY = ("--why", "paid in")
 
 

@@ -7,6 +7,8 @@ from sqlalchemy import text
 
 from accounting.journal.bank_entries import ENTRIES, FIRST_AND_LAST_ENTRIES
 
+pytestmark = pytest.mark.custom_plans
+
 # Over six days; a statement clamps some entries to an earlier day and some to a later one.
 _LINES = """
     INSERT INTO {table} ({key}, bank_id, statement_line, content_hash, bank_reference, amount_minor, currency,

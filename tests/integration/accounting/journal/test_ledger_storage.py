@@ -22,6 +22,8 @@ from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import fresh
 from tests.workflow_support.races import side_by_side, wait_for_autovacuum
 
+pytestmark = pytest.mark.custom_plans
+
 
 @pytest.fixture(autouse=True)
 def _books_stay_right(engine: Engine) -> Iterator[None]:

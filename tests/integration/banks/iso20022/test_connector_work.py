@@ -19,7 +19,7 @@ from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.old_bank_files import add_old_bank_files
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.custom_plans, pytest.mark.release]
 
 ROWS_READ = """
     SELECT relname, pg_stat_get_xact_tuples_returned(oid) FROM pg_class

@@ -4,6 +4,7 @@ import html
 import re
 from datetime import UTC, datetime, timedelta
 
+import pytest
 from httpx import Response
 from sqlalchemy import text
 
@@ -12,6 +13,8 @@ from tests.integration.holdfast.approvals.batches import WHY, freeze, withdrawal
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.events import fresh
+
+pytestmark = pytest.mark.custom_plans
 
 
 def propose_batch(world):

@@ -13,6 +13,8 @@ from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.shops import HandlerShop
 
+pytestmark = pytest.mark.custom_plans
+
 
 @pytest.fixture
 def shop(office):

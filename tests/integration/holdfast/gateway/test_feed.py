@@ -15,6 +15,8 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
 from workers.query.service.decisions import write_cursor
 
+pytestmark = pytest.mark.custom_plans
+
 NOW = datetime(2026, 11, 23, tzinfo=UTC)
 
 

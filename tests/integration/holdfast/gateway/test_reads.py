@@ -28,6 +28,8 @@ from workers.query.records.refunds import REFUND_STATES
 from workers.query.service.snapshots import Snapshots
 from workers.shops.terms_store import Terms
 
+pytestmark = pytest.mark.custom_plans
+
 
 class Shop(HandlerShop):
     @contextmanager

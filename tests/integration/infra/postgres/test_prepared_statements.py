@@ -8,6 +8,8 @@ from infra.postgres.polling import poll
 from infra.postgres.prepared_statements import keep_prepared_statements
 from tests.workflow_support.harness import database_engine
 
+pytestmark = pytest.mark.custom_plans
+
 READ = text("SELECT * FROM notes")
 
 

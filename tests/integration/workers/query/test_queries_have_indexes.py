@@ -18,6 +18,8 @@ from workers.escrow.holds.exposure_store import count_released_without_credit
 from workers.relay.open_work_store import find_open_work
 from workers.relay.reconciler import JOBS, sweep
 
+pytestmark = pytest.mark.custom_plans
+
 _BIG = ("bank_credits", "disputes", "events", "holds", "inbox", "payments", "postings", "refunds")
 
 

@@ -2,12 +2,15 @@
 
 from uuid import uuid4
 
+import pytest
 from sqlalchemy import event, text
 
 from tests.workflow_support.harness import database_engine
 from workers.webhooks import store
 from workers.webhooks.decisions import DeliveryAttempt
 from workers.webhooks.rounds import Finished, advance
+
+pytestmark = pytest.mark.custom_plans
 
 QUEUE = text("""
     INSERT INTO webhook_deliveries (shop_id, event_id, type, occurred_at, data, next_attempt_at)

@@ -1,8 +1,11 @@
 """Every submission and status query runs the gate's SQL statement, which is expensive to plan."""
 
+import pytest
 from sqlalchemy import text
 
 from workers.payout.gate.store import find_verdicts, gate_sql
+
+pytestmark = pytest.mark.custom_plans
 
 
 def test_gate_query_is_not_replanned_for_each_call(harness):

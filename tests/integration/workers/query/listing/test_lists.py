@@ -19,6 +19,8 @@ from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import find_order_statuses
 
+pytestmark = pytest.mark.custom_plans
+
 __all__ = ["history"]
 
 _PAST_ORDERS = 2_000

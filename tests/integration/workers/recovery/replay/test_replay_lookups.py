@@ -1,9 +1,12 @@
 """A replay finds a chunk's events in the inbox by key, however many older ones it has."""
 
+import pytest
 from sqlalchemy import text
 
 from infra.postgres.engine import read_now
 from workers.recovery.replay import store
+
+pytestmark = pytest.mark.custom_plans
 
 FILL = """
     INSERT INTO inbox (source, event_id, type, content_hash)
