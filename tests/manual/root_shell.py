@@ -140,7 +140,7 @@ pg_createcluster --locale de_DE.UTF-8 --lc-messages C 15 main
 def read_commands(page, heading=""):
     """Return the commands of a page, or of one of its main sections."""
     commands = _find_commands(read_page(page, heading))
-    if page in {"restore.md", "restore-cases.md"}:
+    if page == "restore.md":
         # A restored machine admits the old one's SSH keys, whose private halves it lacks.
         return [re.sub(r"^as-operator ", "sudo -iu ", command) for command in commands]
     return commands
