@@ -4,6 +4,10 @@ What PostgreSQL shows of its WAL archiving and its backups to a login without `p
 The server's own configuration says which backups are expected, so the expectation does not follow a dump to
 a server that is backed up in another way. A backup job records its success in `sweep_marks`.
 docs/operate/monitoring.md describes both.
+
+The WAL backlog is computed from the last segment that the archiver names. It is unknown after a crash, a
+promotion or a base backup, until the next segment is archived or fails. A command that hangs just then shows
+only as an overdue backup.
 """
 
 from dataclasses import dataclass

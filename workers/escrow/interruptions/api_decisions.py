@@ -4,6 +4,11 @@ Pure rules for the relays' checks of the HTTP API: an API that cannot be reached
 A hold is released only once it is decided whether the API was down when the hold came due. Checks succeed
 until 12:00:00 and fail from then on. A hold that is due at 12:00:01 waits. If a check that began before
 12:00:03 succeeds, the hold is released. Otherwise there is an outage from 12:00:00 to the next success.
+
+Only releases wait for that decision: new withdrawals, replays, checkpoints and readiness do not. With the
+request's timeout it takes up to eight seconds. If the database is lost in them, the replay releases the holds
+that came due meanwhile. If the last check has failed, a new address continues that failure until it passes.
+Switching the check off does not shorten the wait after a recorded outage.
 """
 
 from collections.abc import Collection
