@@ -38,6 +38,8 @@ class WebReceiver(BaseHTTPRequestHandler):
         for alert in notification["alerts"]:
             labels = alert["labels"]
             record("webhook", f"{alert['status']} {labels['alertname']} {labels.get('job', '')}".strip())
+            if "Action: " in alert["annotations"].get("description", ""):
+                record("webhook-actions", labels["alertname"])
         self.accept()
 
     def accept(self):
@@ -74,6 +76,8 @@ class Relay(StreamRequestHandler):
             self.reply("354 go on")
             message = email.message_from_bytes(b"".join(iter(self.rfile.readline, b".\r\n")))
             record("email", f"{message['To']} {message['Subject']}")
+            if any(b"Action: " in (part.get_payload(decode=True) or b"") for part in message.walk()):
+                record("email-actions", message["Subject"])
             self.reply("250 queued")
         else:
             self.reply("250 ok")

@@ -97,6 +97,9 @@ def read_received(machine, name):
 def wait_for_alert(machine, name, job=""):
     machine.wait_for(f"grep -x 'firing {f'{name} {job}'.strip()}' {RECEIVED}/webhook")
     machine.wait_for(f"grep 'on-call@market.test .FIRING.* {name}' {RECEIVED}/email")
+    if name != "HoldfastTestAlert":
+        machine.wait_for(f"grep -x {name} {RECEIVED}/webhook-actions")
+        machine.wait_for(f"grep {name} {RECEIVED}/email-actions")
 
 
 def query(machine, expression):

@@ -3,6 +3,7 @@
 import functools
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -11,10 +12,12 @@ import yaml
 
 from holdfast.deploy.identity import Identity
 from holdfast.deploy.manifests import DEFAULT_IMAGE, render_files, write_files
+from holdfast.monitoring.alert_texts import all_alert_texts, parse_alert_texts
 from tests.unit.holdfast.deploy.deployment_files import WRITTEN
 from tests.unit.infra.observability.metric_names import known_series, labels_in, names_in, selectors_in
 from tests.unit.infra.observability.promtool import CHECKOUT, RULES, promtool, write_yaml
 from tools.metrics_page import registered_metrics
+from tools.runbook_page import with_entries
 
 SCENARIOS = Path(__file__).parent / "alerts"
 RUNBOOK = CHECKOUT / "docs" / "runbook.md"
@@ -121,6 +124,20 @@ def with_other_installations(scenario: Any) -> Any:
     return scenario | {"input_series": list(distinct.values()), "alert_rule_test": expectations}
 
 
+def with_descriptions(scenario: Any) -> Any:
+    """Return the scenario, expecting each alert to carry its meaning and action as the runbook has them."""
+    expectations = []
+    for expected in scenario["alert_rule_test"]:
+        text = all_alert_texts()[expected["alertname"]]
+        description = {"description": f"{text.meaning}\nAction: {text.action}"}
+        described = [
+            alert | {"exp_annotations": alert["exp_annotations"] | description}
+            for alert in expected["exp_alerts"]
+        ]
+        expectations.append(expected | {"exp_alerts": described})
+    return scenario | {"alert_rule_test": expectations}
+
+
 def run_scenarios(document: Any, folder: Path, edit: Callable[[str], str] = str) -> None:
     """
     Run each scenario with other installations' series added, after applying `edit` to the rules.
@@ -136,7 +153,8 @@ def run_scenarios(document: Any, folder: Path, edit: Callable[[str], str] = str)
     for number, scenario in enumerate(document["tests"]):
         kept = {"name": "kept", "rules": [rule for rule in rules if concerns(rule, scenario)]}
         rule_file = write_yaml(folder / f"{number}.rules.yaml", {"groups": [kept]})
-        test = document | {"rule_files": [str(rule_file)], "tests": [with_other_installations(scenario)]}
+        complete = with_other_installations(with_descriptions(scenario))
+        test = document | {"rule_files": [str(rule_file)], "tests": [complete]}
         written.append(write_yaml(folder / f"{number}.test.yaml", test))
     assert promtool("test", "rules", *written).count("SUCCESS") == len(written)
 
@@ -230,6 +248,42 @@ def test_alert_links_to_its_own_runbook_section(alert: Alert) -> None:
     assert "**Action:**" in text
 
 
+@pytest.mark.parametrize("alert", alerts())
+def test_description_has_the_meaning_and_the_action_in_plain_text(alert: Alert) -> None:
+    text = all_alert_texts()[alert["alert"]]
+    description = alert["annotations"]["description"]
+    assert description == f"{text.meaning}\nAction: {text.action}"
+    assert "{{" not in description
+    assert "](" not in description
+
+
+def test_rule_without_an_action_is_refused() -> None:
+    rule_file = WRITTEN["monitoring/alerts/backups.yaml"].replace("Action: ", "", 1)
+    with pytest.raises(ValueError, match="HoldfastWalArchivingFails needs `description"):
+        parse_alert_texts(rule_file)
+
+
+def test_runbook_entries_are_up_to_date() -> None:
+    page = RUNBOOK.read_text()
+    assert with_entries(page, all_alert_texts().values()) == page, "run `make contract`"
+
+
+def test_changed_action_replaces_the_entry_and_keeps_its_hand_written_part() -> None:
+    alert = replace(all_alert_texts()["HoldfastOrphans"], meaning="New.", action="Read docs/index.md.")
+    page = "### Orphans\n\n`HoldfastOrphans`, warning. Old.\n\n**Action:** Old.\n\n1. A step.\n"
+    entry = "`HoldfastOrphans`, warning. New.\n\n**Action:** Read [index](index.md)."
+    assert with_entries(page, [alert]) == f"### Orphans\n\n{entry}\n\n1. A step.\n"
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [({"anchor": "gone"}, "add a heading for #gone"), ({"action": "Wait (runbook: Gone)."}, "cites 'Gone'")],
+)
+def test_alert_that_names_a_missing_heading_is_refused(change: dict[str, str], message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        with_entries("### Orphans\n", [replace(all_alert_texts()["HoldfastOrphans"], **change)])
+
+
 def test_the_runbook_names_only_alerts_that_exist() -> None:
     named = set(re.findall(r"`(Holdfast[A-Z]\w+)`", RUNBOOK.read_text()))
     assert named == {alert.id for alert in alerts()} | {read_rehearsal_alert()["name"]}
@@ -247,3 +301,9 @@ def read_rehearsal_alert() -> re.Match[str]:
 def test_rehearsal_alert_links_to_its_own_runbook_section() -> None:
     alert = read_rehearsal_alert()
     assert sections()[alert["anchor"]].lstrip().startswith(f"`{alert['name']}`, {alert['severity']}.")
+
+
+def test_rehearsal_alert_carries_the_action_of_its_runbook_section() -> None:
+    alert = read_rehearsal_alert()
+    [action] = re.findall(r'description=".* Action: (.*)\."', alert[0])
+    assert f"**Action:** {action}" in sections()[alert["anchor"]]

@@ -1,4 +1,4 @@
-# Alerts on the ledger, holds and bank credits. See docs/runbook.md for what to do about each.
+# Alerts on the ledger, holds and bank credits.
 groups:
   - name: holdfast-money
     rules:
@@ -10,6 +10,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The ledger is out of balance by {{ $value }} minor units of {{ $labels.currency }}'
+          description: >-
+            A bug or a direct database write has made sellers' balances differ from their postings, so they may withdraw
+            the wrong amount.
+
+            Action: Pause payouts, and call the finance owner and a developer. `holdfast audit` names the sellers under
+            `available_balances_equal_postings` (runbook: The audit fails).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-ledger-is-out-of-balance'
 
       # The overdue scan catches a missed timer within seconds, so a delay of minutes means that no worker is releasing.
@@ -19,6 +25,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'A releasable hold is overdue by {{ $value | humanizeDuration }}'
+          description: >-
+            Money has been due to sellers for over five minutes.
+
+            Action: Start or add escrow workers if `escrow.release` has a backlog or no consumer. Check `holdfast
+            doctor` for deferred work. `holdfast trace` shows why an order waits.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#holds-are-overdue'
 
       - alert: HoldfastWorkDeferred
@@ -27,6 +38,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Money has waited {{ $value | humanizeDuration }} for earlier messages: {{ $labels.waits_for }}'
+          description: >-
+            For two minutes a release, refund, withdrawal or event has waited for earlier messages, such as a dispute
+            (`work_waits_for_queue`).
+
+            Action: Follow the remedy under `deferred work` in `holdfast doctor`. After a database restart, work waits
+            for a relay's data-loss check. After the loss of a broker node, the wait ends by itself. If `waits_for` is
+            `event`, replay that event's dead letter (runbook: Work waits for earlier messages).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#work-waits-for-earlier-messages'
 
       # Measured over ten minutes, so that a single late release does not alert.
@@ -36,6 +54,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The 99th percentile of release lag is {{ $value | humanizeDuration }}'
+          description: >-
+            Over 1% of holds are released more than 30 seconds late.
+
+            Action: If `escrow.release` has a backlog, add escrow workers or look for slow batches. Otherwise timers are
+            late: check the broker's disk, the clocks and `holdfast topology verify`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#releases-are-late'
 
       # Each outage prolongs the wait after the last, and no hold counts as overdue meanwhile.
@@ -46,6 +69,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Outages delay releases by {{ $value | humanizeDuration }}'
+          description: >-
+            Outages and the waits after them add up to over 15 minutes. The wait cannot be shortened.
+
+            Action: Watch `holdfast releases status`. If the total grows and `holdfast doctor` says that relays cannot
+            reach the API, repair it, or correct their `HOLDFAST_API_CHECK_URL`. Otherwise find out why relays restart
+            or log `outage_recorded`, and run two.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#outages-delay-releases'
 
       # Only the process `api` exports the counter of requests.
@@ -57,6 +86,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'No check of the API has passed, so holds would be released while it is down'
+          description: >-
+            The relays' API check is unset or has never passed. If the API went down, holds would be released although
+            no dispute could arrive.
+
+            Action: `holdfast doctor` gives the cause under `api check`. Start `api` and its proxy, or correct
+            `HOLDFAST_API_CHECK_URL` and restart the relays (docs/operate/monitoring.md#check-the-api).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-api-is-not-checked'
 
       # A forgotten pause keeps sellers' money, and the wait after it grows as well.
@@ -66,6 +101,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Releases have been paused for {{ $value | humanizeDuration }}'
+          description: >-
+            An operator or a data loss paused releases over four hours ago, and sellers' money stays held.
+
+            Action: `holdfast releases status` shows who paused and why. Once the shop can send disputes again, or has
+            resent what was lost, resume with `holdfast releases resume`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#releases-are-paused'
 
       # One occurrence is enough: the database clock disagrees with every other clock.
@@ -75,6 +115,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Releases are blocked: holds are due by the database clock, but no second clock confirms it'
+          description: >-
+            Holds are due by the database's clock, which is probably ahead, but not by the worker's
+            (`holds_await_clock`).
+
+            Action: Fix the time on the database's machine (runbook: A clock is wrong).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#holds-wait-for-a-second-clock'
 
       # Single unpaid orders need no operator. The gauge counts shops whose credits have stopped altogether.
@@ -84,6 +129,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} shops have ten or more overdue orders in a row without a bank credit'
+          description: >-
+            Ten or more of a shop's orders in a row are overdue without a bank credit (`holds_await_credit`), so its
+            sellers are not paid.
+
+            Action: Check that the connector is publishing, and that the shop gives buyers the right account and
+            reference. Look for the credits in quarantine and in suspense.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#holds-wait-for-the-banks-credit'
 
       # A relay publishes leftover rows within seconds and retries within a minute.
@@ -93,6 +144,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'An outbox row has waited for {{ $value | humanizeDuration }}'
+          description: >-
+            Outgoing messages are not reaching RabbitMQ (`outbox_row_not_published`).
+
+            Action: If one shop is affected, its queue is full or missing. If all are, start a relay or restore the
+            broker. `outbox_row_unsayable` in the log means that one row cannot be encoded, for example without a
+            signing key.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-outbox-grows'
 
       # An order may be published after its money arrives, so allow each credit a day.
@@ -102,6 +159,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} bank credits match no payment'
+          description: >-
+            For a day a credit has matched no order, or several, so the order that it pays is not released.
+
+            Action: Run `holdfast suspense list`, and assign, accept or return each credit
+            (docs/finance/unmatched-credits.md). Similar orders are only hints: a wrong assignment can release another
+            buyer's money.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#credits-are-in-suspense'
 
       # A debit may arrive shortly before its credit. Until it is matched, the money concerned can still be paid out.
@@ -111,6 +174,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} bank debits match no credit'
+          description: >-
+            The bank reversed a credit, and Holdfast cannot tell which one (`bank_took_back_unknown_credit`).
+
+            Action: Run `holdfast suspense list --kind debit`, ask the bank which entry it reverses, and record that
+            with `holdfast suspense debit`. It may also be a payment file's debit (runbook: A debit has none of our
+            ids).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-debit-matches-no-credit'
 
       # A transfer between two operating accounts takes a day; the gauge counts those incomplete after three.
@@ -120,6 +189,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} internal transfers appear on the statement of only one account'
+          description: >-
+            After three business days, a transfer between your own accounts is on only one statement.
+
+            Action: Get the other account's statement from the bank, or have the connector republish it.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-transfer-between-operating-accounts-is-incomplete'
 
       # The gauge allows 14 days for a card refund, 5 for a settlement's bank entry and 1 for its lines.
@@ -129,6 +202,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} {{ $labels.what }} of card payments are overdue'
+          description: >-
+            Card `refunds` or frozen `cases` are unsettled after 14 days, `settlements` lack their bank entry after 5
+            days, or report `lines` are unbooked after a day. The label `what` says which.
+
+            Action: Find the cause with `holdfast refund list`, `holdfast dispute list`, `holdfast provider settlements`
+            or `holdfast provider lines`. Read the order's `holdfast trace` before anyone pays the buyer (runbook: Card
+            payments are overdue).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#card-payments-are-overdue'
 
       # A statement may arrive before its entries; the gauge counts those incomplete after an hour.
@@ -138,6 +218,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} bank statements are missing entries'
+          description: >-
+            After an hour, a statement's booked entries do not add up to its totals, so the ledger may lack payments.
+
+            Action: Find it with `SELECT * FROM bank_statements WHERE closed_at IS NULL`. Check quarantine and the queue
+            `payment.bank`, and replay or republish the entries (docs/operate/recover.md).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-statement-lacks-entries'
 
       # Payouts are paused unless configured otherwise. The shortfall must be paid in the same day.
@@ -147,6 +232,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Safeguarding shortfall in {{ $value }} currencies: client accounts hold less than is owed'
+          description: >-
+            At the end of the last bank day, the client accounts held less than is owed (`money_is_missing`). Payouts
+            are paused, unless `HOLDFAST_PAUSE_PAYOUTS_ON` is `never`.
+
+            Action: Run `holdfast safeguarding` and `holdfast reconcile`. If a debit of that amount is in suspense,
+            nothing may be missing (runbook: A debit has none of our ids). Otherwise have the shortfall paid in today,
+            book its statement entry with `holdfast book funding`, and run `holdfast payouts resume --shortfall --why
+            …`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#money-is-missing'
 
       # Cash that is assigned to no bank account counts too, because its location is unknown.
@@ -156,6 +249,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The last closed day of {{ $value }} accounts or currencies does not reconcile'
+          description: >-
+            An account's closing balance differs from the ledger (`day_not_explained`), or cash belongs to no bank
+            account (`cash_without_account`).
+
+            Action: `holdfast reconcile` gives the reason, and with `--records` its first day. Get any missing
+            statement. A constant difference suggests a wrong `--opening` balance. Assign cash with `holdfast bank
+            account assign`; if it is negative, look for a refund that was paid by hand.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-day-does-not-reconcile'
 
       # Every process exports the gauge, but only relays set it.
@@ -165,6 +265,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} disputes have been open for too long'
+          description: >-
+            A dispute has frozen money for longer than `HOLDFAST_DISPUTE_ALARM_SECONDS` (`disputes_unresolved`).
+
+            Action: Run `holdfast dispute list --overdue`, and have support or the shop decide each. An id such as
+            `dp_1~5f0c9a2e` is a card refund or dispute, which can take months: ask the shop for the provider's latest
+            notification (runbook: Card payments are overdue).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#disputes-are-stale'
 
       # Every process exports the gauge, but only relays set it.
@@ -174,6 +280,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} holds were released on unconfirmed orders and still have no bank credit'
+          description: >-
+            Five days after a release under `--funding announced`, the bank has not reported the buyer's payment.
+
+            Action: Run `holdfast shop exposure SHOP`, and ask the shop about each order. If it was paid, look in
+            suspense. If not, run `holdfast clawback add` with `--order`, which ends the alert for that hold.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#money-was-released-without-a-credit'
 
       # A relay advances the rollup every few seconds. Without it, every balance query sums more postings.
@@ -183,6 +294,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The rollup of postings has not advanced for {{ $value | humanizeDuration }}'
+          description: >-
+            Cached subtotals are ten minutes old. Their rollup waits for every open write transaction on the server, in
+            any database.
+
+            Action: Check that a relay runs and does not log `loop_failing` with `loop=seal`. Otherwise end the oldest
+            such transaction (runbook: The balance rollup has stalled).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-balance-rollup-has-stalled'
 
       # Shops and banks know of records that the database no longer has. Payouts are stopped until recovery is complete.
@@ -192,6 +309,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Data loss detected in the database; payouts are stopped'
+          description: >-
+            The database lacks committed transactions (`database_forgot`). Orders are still accepted, but transfers have
+            stopped, and `holdfast payouts resume` does not override that.
+
+            Action: Run `holdfast recover report`, and follow docs/operate/recover.md.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-database-lost-data'
 
       # Relays run the check once a second. After a failover, payouts wait for it.
@@ -201,6 +323,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The data loss check has not run for {{ $value | humanizeDuration }}'
+          description: >-
+            For two minutes no relay has checked for data loss, so due holds are not released. After a database restart,
+            payouts wait too, and a newly started connector reads no statements.
+
+            Action: Start a relay. If it logs `marks_unavailable`, it cannot read the stream `relay.marks`: restore the
+            broker connection or run `holdfast topology apply`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#data-loss-detection-has-stopped'
 
       - alert: HoldfastAuditOld
@@ -209,6 +337,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'No full audit has passed for {{ $value | humanizeDuration }}'
+          description: >-
+            No audit has passed for seven days.
+
+            Action: Run `holdfast audit` at a quiet time, and check its nightly job.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-full-audit-is-overdue'
 
       # Relays verify and delete sealed content within minutes. A message that fails verification is counted in every
@@ -219,6 +351,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'A message with a sealed password cannot be verified and is still stored'
+          description: >-
+            A stored withdrawal or seller event matches none of its shop's keys (`sealed_message_not_proven`). Someone
+            forged it in the database, or deleted a key.
+
+            Action: Pause that shop's payouts. `holdfast audit` names the message, and `holdfast shop key list SHOP` and
+            `holdfast actions list` show the key history. Restore a deleted key.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-sealed-message-fails-verification'
 
       # Only relays with a folder for exported chain heads can detect this.
@@ -228,4 +366,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The database is missing a hash chain link whose signed head was exported'
+          description: >-
+            The ledger no longer matches a signed hash that was exported earlier (`chain_rewritten`), so records were
+            lost or altered.
+
+            Action: If `holdfast doctor` reports data loss, follow docs/operate/recover.md. Otherwise someone with the
+            owner's rights changed history: pause payouts, preserve the database, run `holdfast chain verify` and
+            compare with a backup.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-hash-chain-was-rewritten'

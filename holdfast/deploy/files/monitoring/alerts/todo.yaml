@@ -1,4 +1,4 @@
-# Alerts on the console's to-do list. See docs/runbook.md for what to do about each.
+# Alerts on the console's to-do list.
 groups:
   - name: holdfast-todo
     rules:
@@ -10,6 +10,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The last audit failed'
+          description: >-
+            The audit found inconsistent records or overdue work. The alert lasts until an audit passes.
+
+            Action: Save the output of `holdfast audit --json`. Pause payouts unless it reports only overdue work.
+            Inspect its example rows with `holdfast trace`, and find out who can write to the database (runbook: The
+            audit fails).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-audit-fails'
 
       # Paying it in before the bank's day ends avoids HoldfastMoneyMissing and the pause of payouts.
@@ -19,6 +25,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Client money is missing in {{ $value }} currencies; the to-do list has the amounts'
+          description: >-
+            The ledger shows that client money is missing. By default, the day's close will pause all payouts.
+
+            Action: Transfer the amount to a client account today, and book it with `holdfast book funding`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-shortfall-is-booked'
 
       # A proposal lapses after three days. The ages in business days exist only while operators bank by hand.
@@ -32,6 +42,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A proposal has waited {{ $value | humanizeDuration }} for a second operator'
+          description: >-
+            A proposal has waited four hours for a second operator. With `bank.by_hand`, only business days count, and
+            added statements have their own alert.
+
+            Action: Have a second operator approve or reject it. The console's Approvals page and `holdfast proposal
+            list` show it.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-proposal-waits'
 
       # The approvals process normally executes a request within a second.
@@ -41,6 +57,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'An operator request has waited {{ $value | humanizeDuration }} to be executed'
+          description: >-
+            A command or approved proposal has waited ten minutes.
+
+            Action: Start the `approvals` process, or read its log.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#requests-are-not-executed'
 
       # Weekends and the bank's holidays do not count.
@@ -50,6 +70,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Banking by hand: {{ $labels.what }} have waited for more than a business day'
+          description: >-
+            Manual banking has waited for more than a business day. The label `what` names the task.
+
+            Action: For `payments`, export the payment files from the to-do list, upload them to the bank and have them
+            signed. For `exports`, add the statements up to yesterday; if the bank has none for days without entries,
+            set `statements.every_business_day = false` and confirm such days with `holdfast bank account quiet`. For
+            `approvals`, approve the added statement.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#payments-or-statements-wait-for-an-operator'
 
       # Some parcels are always late, and the shop is told first.
@@ -59,6 +86,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A delivery has been overdue for {{ $value | humanizeDuration }}, and its money stays held'
+          description: >-
+            A paid order has no delivery 14 days after its deadline, so its money stays held. If that affects all its
+            orders, the shop does not send `order.delivered`.
+
+            Action: Ask the shop to report or postpone each delivery. If the parcel is lost, refund the buyer from that
+            seller's share. If the shop is gone, record the delivery or the refund yourself.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#deliveries-are-overdue'
 
       # Covers every kind, including new ones, except those that another rule reports in full and sooner.
@@ -75,4 +108,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A to-do item of the kind {{ $labels.kind }} is {{ $value | humanizeDuration }} old'
+          description: >-
+            A to-do item without an alert of its own is over a day old. With `bank.by_hand`, only business days count.
+
+            Action: Follow its remedy in the console's overview.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-to-do-item-is-overdue'

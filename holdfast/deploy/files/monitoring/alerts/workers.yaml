@@ -1,4 +1,4 @@
-# Alerts on worker health, connectivity and message processing. See docs/runbook.md for what to do about each.
+# Alerts on worker health, connectivity and message processing.
 groups:
   - name: holdfast-workers
     rules:
@@ -19,6 +19,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'No process of {{ $labels.job }} responds'
+          description: >-
+            No process of this type answers Prometheus.
+
+            Action: Request `/livez` directly. If that works, fix the network path from Prometheus. Otherwise start the
+            processes; `kill -9` is safe for hung ones.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#all-workers-of-one-type-are-down'
 
       # A restart takes seconds, an update perhaps a minute.
@@ -28,6 +33,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} has not responded for 5 minutes'
+          description: >-
+            One process is down, hung or unreachable.
+
+            Action: Read its last log lines, and restart it.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-process-does-not-answer'
 
       # An update starts each process once.
@@ -37,6 +46,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} was started {{ $value }} times within 30 minutes'
+          description: >-
+            A process exits soon after starting.
+
+            Action: For exit code 2, fix the setting that its last log line names. For exit code 1, read the line before
+            `worker_ended`. If the system killed it, check its memory limit.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-worker-keeps-restarting'
 
       # Processing continues, but the logs are incomplete.
@@ -46,6 +60,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} could not write log lines'
+          description: >-
+            A process cannot write to standard error.
+
+            Action: Free disk space or restart the log collector. If the pipe was closed, restart the process.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#log-lines-are-lost'
 
       # The exporter also has this gauge, but consumes no messages.
@@ -55,6 +73,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} cannot reach its database or the broker'
+          description: >-
+            Workers cannot use the database or the broker, and have paused (`work_suspended`).
+
+            Action: Follow `holdfast doctor` on an affected machine. If the server is frozen, fence it and promote the
+            standby. After a restore or a lossy failover, read docs/operate/recover.md before payout workers reconnect.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-database-is-unavailable'
 
       # The exporter also has this gauge, but never compares clocks.
@@ -64,6 +87,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The clock of {{ $labels.instance }} of {{ $labels.job }} differs from the database clock'
+          description: >-
+            A worker's clock and the database's differ by more than `HOLDFAST_CLOCK_MAX_OFFSET_SECONDS` (`clock_off`).
+            New holds keep a wrong release time: late if the database is ahead, early if it is behind.
+
+            Action: Compare `holdfast_clock_offset_seconds` across processes, and fix NTP. If the database was behind,
+            replay the quarantine's `stale_timestamp` and `bad_signature` messages. If quarantine overflowed, run
+            `holdfast recover replay` with `--since` set to the start of the problem.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-clock-is-wrong'
       - alert: HoldfastUnknownDatabaseError
         expr: 'sum(increase(holdfast_unplaced_database_errors_total{installation=""}[30m])) > 0'
@@ -71,6 +101,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'PostgreSQL reports errors whose SQLSTATE Holdfast does not know'
+          description: >-
+            PostgreSQL returned an unclassified SQLSTATE (`sqlstate_unplaced`).
+
+            Action: Fix the error in the server's log, replay any dead letters, and report the code to the maintainers.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-database-reports-an-unknown-error'
 
       # Suppressed while no broker node responds, so that HoldfastBrokerDown fires once instead of this for every queue.
@@ -82,6 +116,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'No process consumes {{ $labels.queue }}'
+          description: >-
+            Workers are running, but none consumes this queue.
+
+            Action: Read their log. For `queue_missing`, run `holdfast topology apply`. For `queue_access_refused`,
+            restore the user's permissions. For `consumer_connection_lost`, check the connection limits and the node
+            that leads the queue.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-queue-has-no-consumer'
 
       # Other queues of the process continue. An outage of a few seconds is normal during a broker update.
@@ -91,6 +131,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.queue }} is blocked on its retry or dead-letter route {{ $labels.waits_for }}: {{ $labels.because }}'
+          description: >-
+            A worker has paused a queue (`queue_waits`), because RabbitMQ refuses to move a failed message out of it.
+            Its messages are redelivered every 15 minutes, and become dead letters after a day.
+
+            Action: For `unroutable` or `missing`, run `holdfast topology apply`. For `refused`, remove the policy that
+            limits the target queue, and check that a relay drains it. For `forbidden`, import the broker users again.
+            For `unknown`, restore the cluster's quorum. If it waits for `the database`, read `failure_not_recorded` in
+            the log.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-queue-is-blocked'
 
       # A consumer normally reconnects within seconds. A queue with no consumer at all raises
@@ -103,6 +151,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} has not consumed {{ $labels.queue }} for 5 minutes'
+          description: >-
+            One process has stopped consuming a queue that others still consume.
+
+            Action: Read `consumer_connection_lost` in its log. Restart it if the broker is reachable and it does not
+            reconnect.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-consumer-is-disconnected'
 
       # The exporter reads every few seconds. Ledger alerts are unreliable while its gauges are stale.
@@ -112,6 +165,10 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The ledger gauges are {{ $value | humanizeDuration }} old'
+          description: >-
+            The exporter cannot read the database, so alerts on holds, transfers and the outbox cannot fire.
+
+            Action: Fix the error in its log event `books_not_read`, usually the connection or a missing right.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-exporter-cannot-read-the-database'
 
       - alert: HoldfastDeadLetters
@@ -120,6 +177,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} dead letters are open'
+          description: >-
+            A message failed all its attempts. It has no effect until you replay it, which is always safe.
+
+            Action: Fix the error in `holdfast quarantine list --kind dead_letter` or the log event `message_failed`,
+            and run `holdfast quarantine replay` with `--kind dead_letter`. Inform the shop before you discard one of
+            its events.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#dead-letters'
 
       # Too many for a single bad message: the queue's handler is failing.
@@ -129,6 +192,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $value | humanize }} messages of {{ $labels.queue }} became dead letters within 10 minutes'
+          description: >-
+            A whole queue is failing.
+
+            Action: Call a developer. Roll back or stop the affected workers, so that messages wait instead of failing.
+            Then replay the dead letters.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#many-dead-letters-at-once'
 
       # In a quiet queue, a single retry can be more than 10%.
@@ -141,6 +209,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'More than 10% of the messages in {{ $labels.queue }} fail and are retried'
+          description: >-
+            Over 10% of a queue's messages fail and are retried.
+
+            Action: Read `error` and `where` in the log event `message_failed`. For timeouts, look for a blocking
+            session (runbook: Batches are slow).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#many-messages-are-retried'
 
       - alert: HoldfastOrphans
@@ -149,6 +222,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} messages could not be routed to any queue'
+          description: >-
+            An internal command or timer was set aside because its queue does not exist.
+
+            Action: Run `holdfast topology apply`, then `holdfast quarantine replay --kind orphan --reason orphan --why
+            …`. If the queue is not Holdfast's, discard the message and review who can publish to `holdfast.deliver`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#orphans'
 
       # Uses the exporter's gauge, because a worker's counter can miss a burst that starts from zero.
@@ -158,6 +236,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Quarantine has grown by {{ $value | humanize }} messages in 15 minutes'
+          description: >-
+            Invalid or unauthenticated messages are arriving (`message_quarantined`). A real order among them is not
+            booked.
+
+            Action: Read the reasons in `holdfast quarantine list --kind quarantine`. Fix the cause and run `holdfast
+            quarantine replay`, first with `--dry-run`. Discard the rest. If a sender denies the messages, review who
+            can publish to `holdfast.inbound`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#quarantine-is-growing'
 
       - alert: HoldfastQuarantineFull
@@ -166,6 +251,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | humanize }} messages were dropped in 15 minutes because quarantine is full ({{ $labels.bound }})'
+          description: >-
+            A quarantine limit is reached (`quarantine_full`), so further unauthenticated messages are counted and
+            dropped. A bank's signed messages are always stored.
+
+            Action: `holdfast quarantine overflow` shows the senders. Block an abusive one at the broker, and replay or
+            discard records to free space. Tell a legitimate one at once to republish its dropped events.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#quarantine-is-full'
 
       # The scan also finds work after an outage, or just ahead of its message. Only a lasting cause needs a person.
@@ -178,6 +269,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The overdue scan requeued {{ $value | humanize }} {{ $labels.what }} in 30 minutes, and has found some for over an hour'
+          description: >-
+            In each of the last three half hours, the relay resent overdue work. Something is losing messages.
+
+            Action: Run `holdfast topology verify` to find missing queues, or policies that drop messages. Check for a
+            stalled delay queue and for restarting workers.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-overdue-scan-finds-work'
 
       # A relay that finds another one at work succeeds at once, so failures need not be continuous. An outage raises
@@ -192,6 +288,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The relay loop {{ $labels.loop }} has been failing or hanging for 15 minutes'
+          description: >-
+            One of the relay's periodic jobs keeps failing, or hangs. The others continue.
+
+            Action: Fix the cause that it logs, usually as `loop_failing` or `sweep_job_failed`. If it logs none,
+            restart it. For `chain_export_damaged`, restore `chain-heads.jsonl` from your copy, or remove the bad line.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-relay-loop-is-stalled'
 
       # The relay's broker user lacks a permission. Stuck work goes undetected meanwhile.
@@ -201,6 +302,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The broker denies the relay access to the length of {{ $labels.queue }}'
+          description: >-
+            RabbitMQ 4.3 denies the relay a queue's length (`queue_depth_refused`), so work whose message that queue
+            lost stays stuck.
+
+            Action: Run `holdfast init` again, or import the broker users with their passwords
+            (docs/operate/deploying.md).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-overdue-scan-lacks-broker-rights'
 
       # Shops repeat these requests, so nothing is lost, but their checkouts wait. Relays may request
@@ -213,6 +320,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The HTTP API fails {{ $value | humanizePercentage }} of its requests'
+          description: >-
+            Over 5% of shops' requests get a 5xx status.
+
+            Action: Request `/readyz` of `api`, and read `api_request_failed` in its log. If
+            `holdfast_api_requests_in_progress` is at its limit, the workers are behind. If disputes fail, run `holdfast
+            releases pause --why …`, because the relays' API check may still pass.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-http-api-fails'
 
       # The page has few requests, so one failure must not be enough.
@@ -224,6 +337,10 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The seller page fails {{ $value | humanizePercentage }} of its requests'
+          description: >-
+            Over 5% of sellers' requests get a 5xx status.
+
+            Action: Request `/readyz` of `sellers`, and read its log.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-seller-page-fails'
 
       # A missed payout is made late, so this is no emergency.
@@ -233,6 +350,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Scheduled payouts are not being sent'
+          description: >-
+            For 15 minutes `sellers` could not read the payout schedules or publish their runs.
+
+            Action: Request its `/readyz`, and read `scheduler_failed` in its log. If `scheduled_payouts_sent` has
+            `unconfirmed` above 0, check whether `payout.withdrawal` is full, and import the broker users again.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#scheduled-payouts-are-not-sent'
 
       # A burst, such as the scheduled payouts of a day, normally drains sooner.
@@ -242,6 +364,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Work has waited {{ $value | humanizeDuration }} for the {{ $labels.pool }} pool'
+          description: >-
+            For ten minutes, the pool's oldest work has been over a minute old.
+
+            Action: `holdfast doctor` names the work. If the pool is busy, add processes (docs/operate/scaling.md). If
+            it is idle, read its logs and look for dead letters.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-pool-is-behind'
 
       # A batch of hundreds takes milliseconds; SQL statements time out after 30 seconds.
@@ -251,6 +378,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The 95th percentile of batch time for {{ $labels.actor }} is {{ $value | humanizeDuration }}'
+          description: >-
+            A handler often takes over 15 seconds per batch.
+
+            Action: End any interactive database session that blocks the workers. Otherwise add disk or CPU capacity. If
+            a query plan has changed, run `ANALYZE` as the database's owner.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#batches-are-slow'
 
       # Holds that fell due since the data loss are not released until the replay ends.
@@ -260,6 +392,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The replay after data loss has made no progress for 30 minutes'
+          description: >-
+            The replay of lost events has made no progress for 30 minutes. Holds that fell due since the loss are not
+            released.
+
+            Action: Fix the cause in the relay's log, and the replay continues. As a last resort, run `holdfast recover
+            replay --cancel --why …` and recover without the stream (docs/operate/recover.md).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-replay-is-stuck'
 
       # Automatic renewal happens with a third of the lifetime left, so this means that it has failed.
@@ -269,6 +407,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The TLS certificate of {{ $labels.server }} expires within 10 days, or has expired'
+          description: >-
+            A TLS certificate expires within 10 days.
+
+            Action: Renew it (docs/operate/rotate-secrets.md). If you have, look for `certificate_not_loaded` in the
+            process's log, or run `systemctl status holdfast-certificates`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-tls-certificate-expires'
 
       # The job runs every six hours. `for` gives it one run after an upgrade or a restore.
@@ -278,4 +421,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'No safeguarding evidence has been written for {{ $value | humanizeDuration }}'
+          description: >-
+            The safeguarding evidence job has missed two runs, or is not scheduled.
+
+            Action: Check its log and its folder's free space, and start it. Write each missed day with `holdfast
+            safeguarding --evidence FOLDER --day 2026-11-23`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-evidence-job-is-overdue'
