@@ -141,9 +141,23 @@ load_rules() {
     wait_until 300 "Prometheus has loaded the rules (journalctl -u prometheus)" has_loaded_rules "$since"
 }
 
+# Without an address, an alert names the page's path in the repository: its reader cannot open a file on this machine.
+print_runbook_address() {
+    local address
+    # An upgrade reads no settings, and keeps the address in use.
+    address=${RUNBOOK_URL-$(grep -soP '^ *holdfast_runbook: \Khttps?://.*' $monitoring_dir/prometheus.yml || true)}
+    echo "${address:-docs/runbook.md}"
+}
+
+print_prometheus_file() {
+    runbook=$(print_runbook_address) awk '
+        /^ *holdfast_runbook:/ { sub(/:.*/, ": "); $0 = $0 ENVIRON["runbook"] }
+        { print }' "$deploy_dir/monitoring/prometheus-host.yml"
+}
+
 write_prometheus_files() {
-    local configuration runbook=file://$source_dir/docs/runbook.md
-    configuration=$(sed "s|^\( *holdfast_runbook:\).*|\1 $runbook|" "$deploy_dir/monitoring/prometheus-host.yml")
+    local configuration
+    configuration=$(print_prometheus_file)
     install -d -m 755 /etc/prometheus $monitoring_dir
     rsync --recursive --delete --fsync --perms --chmod=D755,F644 "$deploy_dir/monitoring/alerts/" $monitoring_dir/alerts/
     write_file $monitoring_dir/prometheus.yml 644 <<< "$configuration"

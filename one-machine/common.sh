@@ -17,7 +17,7 @@ progress_dir=$progress_root/$verb
 
 setting_names=(
     DOMAIN OPERATORS HEARTBEAT_URL
-    ALERT_WEBHOOK_URL ALERT_EMAIL_TO ALERT_EMAIL_FROM SMTP_RELAY SMTP_USER SMTP_PASSWORD
+    ALERT_WEBHOOK_URL ALERT_EMAIL_TO ALERT_EMAIL_FROM SMTP_RELAY SMTP_USER SMTP_PASSWORD RUNBOOK_URL
 )
 # The kernel keeps part of a machine's 4 GiB for itself.
 min_memory_mib=3500
@@ -206,6 +206,8 @@ require_alert_settings() {
     require_url HEARTBEAT_URL
     [ -n "$ALERT_WEBHOOK_URL$SMTP_RELAY" ] || bad_setting "ALERT_WEBHOOK_URL or SMTP_RELAY" "must be set"
     [ -z "$ALERT_WEBHOOK_URL" ] || require_url ALERT_WEBHOOK_URL
+    [ -z "$RUNBOOK_URL" ] || require_url RUNBOOK_URL
+    [[ $RUNBOOK_URL != *[#\$]* ]] || bad_setting RUNBOOK_URL "must be the page's address, without # or \$"
     [ -n "$ALERT_EMAIL_TO$ALERT_EMAIL_FROM$SMTP_RELAY$SMTP_USER$SMTP_PASSWORD" ] || return 0
     for name in ALERT_EMAIL_TO ALERT_EMAIL_FROM SMTP_RELAY SMTP_USER SMTP_PASSWORD; do
         [ -n "${!name}" ] || bad_setting "$name" "must be set to send alerts by email"

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.unit.holdfast.deploy.deployment_files import WRITTEN
+
 pytestmark = pytest.mark.system
 
 ALERTS = Path(__file__).parents[4] / "one-machine/alerts.sh"
@@ -52,3 +54,34 @@ def test_smtp_relay_gets_its_credentials_unchanged_and_requires_tls():
 )
 def test_host_and_port_for_the_heartbeat_are_parsed_from_the_webhook_url(url, address):
     assert call('read_url_address "$URL"', URL=url) == f"{address}\n"
+
+
+def read_runbook_address(folder, in_use, **settings):
+    """Return the prefix of the alerts' links on a machine whose Prometheus has the prefix `in_use`."""
+    (folder / "monitoring").mkdir()
+    (folder / "monitoring/prometheus-host.yml").write_text(WRITTEN["monitoring/prometheus-host.yml"])
+    if in_use:
+        (folder / "prometheus.yml").write_text(f"    holdfast_runbook: {in_use}\n")
+    printed = call(f"deploy_dir={folder} monitoring_dir={folder}; print_prometheus_file", **settings)
+    return yaml.safe_load(printed)["global"]["external_labels"]["holdfast_runbook"]
+
+
+def test_alerts_link_to_the_runbook_url(tmp_path):
+    url = "https://wiki.shop.test/view?space=a|b&page=runbook"
+    assert read_runbook_address(tmp_path, None, RUNBOOK_URL=url) == url
+
+
+@pytest.mark.parametrize("in_use", [None, "https://wiki.shop.test/runbook"])
+def test_without_a_runbook_url_alerts_name_the_page_in_the_repository(tmp_path, in_use):
+    assert read_runbook_address(tmp_path, in_use, RUNBOOK_URL="") == "docs/runbook.md"
+
+
+@pytest.mark.parametrize(
+    ("in_use", "expected"),
+    [
+        ("https://wiki.shop.test/runbook", "https://wiki.shop.test/runbook"),
+        ("file:///root/holdfast/docs/runbook.md", "docs/runbook.md"),
+    ],
+)
+def test_upgrade_keeps_a_runbook_url_and_replaces_a_local_file(tmp_path, in_use, expected):
+    assert read_runbook_address(tmp_path, in_use) == expected
