@@ -9,13 +9,15 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cache
 from pkgutil import resolve_name
-from typing import Final
+from typing import Final, Self
 
 from sqlalchemy import Connection, DateTime, Text, column, select, text
 from sqlalchemy.types import NullType
 
 from accounting.actions.command import BaseCommand
 from holdfast.index import read_index
+from holdfast.launcher.catalogue import PROCESSES
+from infra.settings import Settings
 from workers.query.listing.paging import Page, read_page
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
@@ -61,6 +63,14 @@ class Overdue:
     # The processes that must be running, besides the bank connector and `webhooks` where they are in use.
     processes: list[str] = field(default_factory=list)
 
+    @classmethod
+    def from_settings(cls, settings: Settings) -> Self:
+        # Without the exporter only the metrics stop, and not every installation collects them.
+        required = [
+            name for name, process in PROCESSES.items() if not process.optional and name != "exporter"
+        ]
+        return cls(settings.end_unknown_after_seconds, settings.dispute_alarm_seconds, required)
+
     def values(self, sql: str) -> dict[str, object]:
         return {name: getattr(self, name) for name in self.__slots__ if f":{name}" in sql}
 
@@ -74,7 +84,12 @@ class TodoKind:
     rank: int
     """Its place on the list: the lowest is the most urgent."""
     title: str
-    advice: str
+    problem: str
+    """What is wrong, or what waiting costs."""
+    remedy: str
+    """What an operator does about it. Where an alert reports the same fact, this is its `action_of`."""
+    variant_remedies: Mapping[str, str] = field(default_factory=dict)
+    """Further steps for the cases of a variant."""
     is_urgent: bool = False
     queries: Sequence[str] = ()
     """From `cases_sql`. Each reads a small partial index or a small table, with the `viewer` role."""
@@ -91,11 +106,16 @@ class TodoKind:
     complete: Callable[[Connection, Sequence[Case], Overdue], Sequence[Case]] | None = None
     """Adds to a page of cases what counting them does not need."""
     summarize: Callable[[Sequence[Case], str], str] | None = None
-    """Given the first cases and the advice, returns what the overview shows in place of the advice."""
+    """Given the first cases and the problem, returns what the overview shows in place of the problem."""
     control: str = ""
-    """A template that the overview includes below the advice."""
+    """A template that the overview includes below the remedy."""
     footnote: str = ""
     """Shown below the list of cases."""
+
+    def remedies_of(self, cases: Sequence[Case]) -> list[str]:
+        """Return the further steps that these cases need, each once."""
+        variants = {case.variant for case in cases}
+        return [remedy for variant, remedy in self.variant_remedies.items() if variant in variants]
 
     def sql(self, *, for_alerts: bool = False) -> str:
         return " UNION ALL ".join(self.alert_queries if for_alerts and self.alert_queries else self.queries)
@@ -156,6 +176,13 @@ def find_tasks(connection: Connection, overdue: Overdue, *, for_alerts: bool = F
 def _count(kind: TodoKind, cases: Sequence[Case]) -> Task:
     count = min(sum(case.count for case in cases), COUNT_AT_MOST)
     return Task(kind, count, min((case.since for case in cases if case.since), default=None), cases)
+
+
+def describe_problem(connection: Connection, task: Task, overdue: Overdue) -> str:
+    kind = task.kind
+    if kind.summarize is None:
+        return kind.problem
+    return kind.summarize(task.cases or find_cases(connection, kind, overdue, None).items, kind.problem)
 
 
 def find_cases(connection: Connection, kind: TodoKind, overdue: Overdue, after: str | None) -> Page[Case]:

@@ -75,8 +75,9 @@ OTHER_PAYEES: Final = TodoKind(
     name="other_payees",
     rank=50,
     title="Check payments to other accounts",
-    advice="The bank's debit names another account than Holdfast sent. Ask the bank where the money went,"
-    " and to recall it if it was diverted. Leave this to an operator who did not handle the file.",
+    problem="The bank's debit names another account than Holdfast sent.",
+    remedy="Ask the bank where the money went, and to recall it if it was diverted. Leave this to an"
+    " operator who did not handle the file.",
     is_urgent=True,
     queries=[
         cases_sql(
@@ -100,8 +101,8 @@ STATEMENTS_TO_ADD: Final = TodoKind(
     name="statements_to_add",
     rank=110,
     title="Add the bank's statement",
-    advice="Export it from your online banking, up to yesterday. Until then, buyers' transfers fund no"
-    " orders.",
+    problem="Until it is added, buyers' transfers fund no orders.",
+    remedy="Export it from your online banking, up to yesterday.",
     buttons={
         None: {AddBankFiles: "Add a statement"},
         "may_be_quiet": {AddBankFiles: "Add a statement", ConfirmQuietDays: "It had no entries"},
@@ -112,17 +113,20 @@ PAYMENTS_TO_TAKE: Final = TodoKind(
     name="payments_to_take",
     rank=120,
     title="Take payments to the bank",
-    advice="Upload their files to your online banking.",
+    problem="Sellers and buyers wait for their money.",
+    remedy="Export the payment files, upload them to your online banking, and have them signed.",
     screen="/bank",
     find=_find_payments,
-    summarize=lambda cases, _advice: cases[0].detail,
+    summarize=lambda cases, _problem: cases[0].detail,
     control="take_button.html",
 )
 MISSING_STATEMENTS: Final = TodoKind(
     name="missing_statements",
     rank=230,
     title="Get missing statements",
-    advice="Without them, nobody checks that the money is there.",
+    problem="Without them, nobody checks that the money is there.",
+    remedy="Request those days from the bank, and look for a refused file. If a statement is incomplete,"
+    " replay its entries from quarantine.",
     queries=[
         cases_sql(
             f"""bank_accounts AS a CROSS JOIN LATERAL (
@@ -155,8 +159,21 @@ BANK_FILES: Final = TodoKind(
     name="bank_files",
     rank=240,
     title="Check bank files",
-    advice="A file was refused, stopped or not collected, an upload's outcome is unknown, or the bank holds"
-    " or has left out a payment.",
+    problem="A file from or to the bank needs a decision.",
+    remedy="Open each file to see its cause, and follow the step that the list gives for it.",
+    variant_remedies={
+        "refused": "If a file was refused, fix the cause and read it again, or get it from the bank again."
+        " Dismiss one that is not needed.",
+        "unknown": "If an upload's outcome is unknown, stop the bank's client and delete every queued copy."
+        " Then ask the bank by the file's id, amount and day, and resolve the file.",
+        "uncollected": "If a file was not collected, repair the bank's client, which then sends it.",
+        "stopped": "If a payout block holds a file, end the block, or discard the file so that its other"
+        " payments go into a new one.",
+        "held": "If the bank holds a payment, release or cancel it there. Mark it as failed only with the"
+        " bank's written confirmation.",
+        "partly_paid": "If the bank paid only a part, check that it has deleted the rest, and tick those"
+        " payments on the file's page.",
+    },
     queries=[
         cases_sql(
             "connector.received_files WHERE state <> 'read' AND state <> 'dismissed'",

@@ -9,6 +9,7 @@ from accounting.audit.run import CHECKS
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.safeguarding.shortfall_store import find_shortfalls
 from holdfast.console.formats import money
+from holdfast.monitoring.alert_texts import action_of
 from holdfast.office.suspense.commands import BookFunding
 from holdfast.office.todo_list import Case, TodoKind, cases_sql
 from workers.banking.awaited_debits import sum_awaited_debits
@@ -24,15 +25,16 @@ def _find_shortfalls(connection: Connection) -> list[Case]:
     return [Case(currency=currency, amount=missing_minor) for currency, missing_minor in shortfalls.items()]
 
 
-def _name_amounts(cases: Sequence[Case], advice: str) -> str:
-    return "".join(f"{money(case.amount, case.currency)} is missing. " for case in cases) + advice
+def _name_amounts(cases: Sequence[Case], problem: str) -> str:
+    return "".join(f"{money(case.amount, case.currency)} is missing. " for case in cases) + problem
 
 
 FAILED_AUDIT: Final = TodoKind(
     name="failed_audit",
     rank=20,
     title="Investigate a failed audit",
-    advice="`holdfast audit` names the rows; the runbook says what to do.",
+    problem="Records are inconsistent, or work is overdue.",
+    remedy=action_of("HoldfastAuditFailed"),
     is_urgent=True,
     # Stored data: up to 0.12, an audit could be recorded as failed without its checks.
     queries=[
@@ -52,8 +54,8 @@ SHORTFALL: Final = TodoKind(
     name="shortfall",
     rank=40,
     title="Pay in missing client money",
-    advice="Transfer it to a client account today, and book it as your company's money. By default, a day"
-    " that ends with a shortfall pauses every shop's payouts.",
+    problem="By default, a day that ends with a shortfall pauses every shop's payouts.",
+    remedy=action_of("HoldfastShortfallBooked"),
     is_urgent=True,
     buttons={None: {BookFunding: "Book funding"}},
     find=_find_shortfalls,
@@ -63,7 +65,8 @@ UNRECONCILED: Final = TodoKind(
     name="unreconciled",
     rank=60,
     title="Explain a difference to the bank",
-    advice="A closed day does not match the ledger.",
+    problem="A closed day does not match the ledger.",
+    remedy=action_of("HoldfastDayUnexplained"),
     is_urgent=True,
     queries=[
         cases_sql(

@@ -36,16 +36,16 @@ def _find_deposits(connection: Connection) -> list[Case]:
     ]
 
 
-def _name_shops(cases: Sequence[Case], advice: str) -> str:
-    return "".join(f"{case.shop} lacks {money(case.amount, case.currency)}. " for case in cases[:3]) + advice
+def _name_shops(cases: Sequence[Case], problem: str) -> str:
+    return "".join(f"{case.shop} lacks {money(case.amount, case.currency)}. " for case in cases[:3]) + problem
 
 
 UNNAMED_LOSSES: Final = TodoKind(
     name="unnamed_losses",
     rank=190,
     title="Find out whose card losses these are",
-    advice="Nobody has named a seller, so the money of all the order's sellers waits. Ask the shop to name"
-    " one, or assign the loss yourself. Dismiss it if they should share it.",
+    problem="Nobody has named a seller, so the money of all the order's sellers waits.",
+    remedy="Ask the shop to name one, or assign the loss yourself. Dismiss it if they should share it.",
     queries=[
         cases_sql(
             OPEN_UNNAMED_LOSSES,
@@ -66,7 +66,8 @@ DEPOSITS: Final = TodoKind(
     name="deposits",
     rank=200,
     title="Ask shops for a deposit",
-    advice="Their card orders wait until the provider's fees are covered.",
+    problem="Their card orders wait until the provider's fees are covered.",
+    remedy="Ask the shop to transfer the amount, and book it once a statement shows it.",
     buttons={None: {BookDeposit: "Book deposit"}},
     find=_find_deposits,
     summarize=_name_shops,
@@ -75,7 +76,9 @@ SETTLEMENTS: Final = TodoKind(
     name="settlements",
     rank=210,
     title="Resolve provider settlements",
-    advice="A line matches no order, or the bank entry is overdue.",
+    problem="A report row matches no order, or the bank entry is overdue.",
+    remedy="Open the settlement. Resolve each row to an order or to the shop, or match the settlement to"
+    " its bank entry.",
     queries=[
         cases_sql(
             """(SELECT settlement_key, count(*) AS lines, sum(gross_minor) AS gross_minor

@@ -10,8 +10,8 @@ EXPIRING_KEYS: Final = TodoKind(
     name="expiring_keys",
     rank=250,
     title="Replace expiring keys",
-    advice="Messages are refused once their key has expired. Add a new key with the same scopes, or revoke"
-    " one that is no longer used.",
+    problem="Messages are refused once their key has expired.",
+    remedy="Add a new key with the same scopes, or revoke one that is no longer used.",
     # Each scope needs a successor that is valid by then. A bank's key has no scopes, hence the NULL.
     queries=[
         cases_sql(

@@ -7,6 +7,7 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.facts import awaits_delivery_sql, left_of_hold_sql
+from holdfast.monitoring.alert_texts import action_of
 from holdfast.office.orders.delivery_commands import RecordDeliveries
 from holdfast.office.refunds.decision_commands import RequestRefund
 from holdfast.office.refunds.decision_store import find_next_refund_id
@@ -25,7 +26,8 @@ PAUSED_RELEASES: Final = TodoKind(
     name="paused_releases",
     rank=80,
     title="Resume paused releases",
-    advice="Sellers' money stays held. Resume once the shop can send disputes again.",
+    problem="Sellers' money stays held.",
+    remedy=action_of("HoldfastReleasesPaused"),
     is_urgent=True,
     queries=[cases_sql("release_pauses WHERE resumed_at IS NULL", "paused_at", "shop_id")],
     screen="/shops",
@@ -34,8 +36,8 @@ DELIVERIES: Final = TodoKind(
     name="deliveries",
     rank=270,
     title="Follow up overdue deliveries",
-    advice="Their money stays held. Ask the shop to report or postpone the delivery. If the parcel is lost,"
-    " refund the buyer from that seller's share.",
+    problem="Their money stays held.",
+    remedy=action_of("HoldfastDeliveriesOverdue"),
     queries=[
         cases_sql(
             f"""holds AS h WHERE state = 'held' AND {awaits_delivery_sql("h")} AND missed_deadline IS NOT NULL

@@ -7,7 +7,6 @@ from sqlalchemy import Connection
 from starlette.responses import Response
 
 from holdfast.console.web import PageError, Visit, page
-from holdfast.launcher.catalogue import PROCESSES
 from holdfast.office.bank.todo import LONGEST_WEEKEND_DAYS
 from holdfast.office.books.todo import SHORTFALL
 from holdfast.office.overview.charts import Chart, bar_chart
@@ -19,17 +18,19 @@ from holdfast.office.overview.figures import (
     read_totals,
 )
 from holdfast.office.overview.readings import Reading, Readings
-from holdfast.office.todo_list import COUNT_AT_MOST, Overdue, Task, all_kinds, find_cases, find_tasks
-
-# Without the exporter only the metrics stop, and not every installation collects them.
-_REQUIRED_PROCESSES: Final = [
-    name for name, process in PROCESSES.items() if not process.optional and name != "exporter"
-]
+from holdfast.office.todo_list import (
+    COUNT_AT_MOST,
+    Overdue,
+    Task,
+    all_kinds,
+    describe_problem,
+    find_cases,
+    find_tasks,
+)
 
 
 def _overdue(visit: Visit) -> Overdue:
-    settings = visit.console.settings
-    return Overdue(settings.end_unknown_after_seconds, settings.dispute_alarm_seconds, _REQUIRED_PROCESSES)
+    return Overdue.from_settings(visit.console.settings)
 
 
 def show_overview(visit: Visit) -> Response:
@@ -57,10 +58,7 @@ def show_overview(visit: Visit) -> Response:
 
 
 def _summarize(connection: Connection, task: Task, overdue: Overdue) -> str:
-    kind = task.kind
-    if kind.summarize is None:
-        return kind.advice
-    return kind.summarize(task.cases or find_cases(connection, kind, overdue, None).items, kind.advice)
+    return f"{describe_problem(connection, task, overdue)} {task.kind.remedy}"
 
 
 def _charts(reading: Reading, currency: str) -> tuple[Chart, Chart]:

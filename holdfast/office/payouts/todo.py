@@ -1,4 +1,4 @@
-"""To-do items about money on its way out."""
+"""To-do items about payouts and other outgoing transfers."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -8,6 +8,7 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
+from holdfast.monitoring.alert_texts import action_of
 from holdfast.office.payouts.commands import ApproveWithdrawal, RejectWithdrawal, ResolveWithdrawal
 from holdfast.office.payouts.facts import NOT_CHECKED_IN_LISTS
 from holdfast.office.payouts.platform_payout_commands import ResolveShopPayout
@@ -55,7 +56,8 @@ PAUSED: Final = TodoKind(
     name="paused",
     rank=70,
     title="Resume paused payouts",
-    advice="Nothing is sent to the bank meanwhile.",
+    problem="Nothing is sent to the bank meanwhile.",
+    remedy=action_of("HoldfastPayoutsPaused"),
     is_urgent=True,
     queries=[
         cases_sql(
@@ -71,7 +73,8 @@ UNKNOWN_TRANSFERS: Final = TodoKind(
     name="unknown_transfers",
     rank=130,
     title="Ask the bank about transfers",
-    advice="Then record whether it paid them.",
+    problem="Their status is missing or contradictory.",
+    remedy="Ask the bank in writing whether it paid them, and record its answer.",
     queries=[
         _without_outcome(
             "transfers AS t JOIN payouts USING (payout_id)",
@@ -111,8 +114,9 @@ REVIEWS: Final = TodoKind(
     name="reviews",
     rank=140,
     title="Review withdrawals",
-    advice="Two operators approve or reject each. Those that wait only for their shop's limit can be approved"
-    " together, from the shop's page.",
+    problem="They exceed a limit, or look suspicious.",
+    remedy="Two operators approve or reject each. Those that wait only for their shop's limit can be"
+    " approved together, from the shop's page.",
     queries=[
         cases_sql(
             """withdrawals

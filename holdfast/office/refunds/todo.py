@@ -51,7 +51,8 @@ FAILED_REFUNDS: Final = TodoKind(
     name="failed_refunds",
     rank=150,
     title="Complete failed refunds",
-    advice="Send them again, or record that you paid the buyer another way, and match that payment's debit.",
+    problem="The buyer has not been repaid, or your payment to them is unmatched.",
+    remedy="Send them again, or record that you paid the buyer another way, and match that payment's debit.",
     queries=[
         cases_sql(
             f"refunds AS t WHERE state = 'failed' AND {owes_money_sql('t')}",
@@ -97,9 +98,10 @@ UNMADE_REFUNDS: Final = TodoKind(
     name="unmade_refunds",
     rank=160,
     title="Check card refunds at the provider",
-    advice="Operators decided them over a day ago, and no notice or report shows that the shop has made them."
-    " Look up each payment at the provider, and refund it there only if the refund is missing. Dismiss"
-    " one that the buyer has got.",
+    problem="Operators decided them over a day ago, and no notification or report shows that the shop has"
+    " made them.",
+    remedy="Look up each payment at the provider, and refund it there only if the refund is missing."
+    " Dismiss one that the buyer has got.",
     queries=[
         cases_sql(
             UNMADE_CARD_REFUNDS,
@@ -121,8 +123,9 @@ CARD_REFUNDS: Final = TodoKind(
     name="card_refunds",
     rank=170,
     title="Follow up card refunds and chargebacks",
-    advice="They are unsettled after 14 days. Ask the shop to make a refund. For a frozen card case, ask it"
-    " to send the case's latest notice with its sellers, or to resolve the freeze.",
+    problem="They are unsettled after 14 days.",
+    remedy="Ask the shop to make the refund. For frozen money, ask it to send the provider's latest"
+    " notification with its sellers, or to resolve the freeze.",
     queries=[
         cases_sql(
             f"""refunds AS t JOIN payments AS p USING (payment_id)
@@ -159,8 +162,9 @@ WON_DISPUTES: Final = TodoKind(
     name="won_disputes",
     rank=180,
     title="Cancel refunds of won disputes",
-    advice="The provider has reversed the chargeback. Unless the buyer is still owed the money, return it to"
-    " the sellers with `holdfast refund cancel` and its option `--dispute`.",
+    problem="The provider has reversed the chargeback.",
+    remedy="Unless the buyer is still owed the money, return it to the sellers with `holdfast refund"
+    " cancel` and its option `--dispute`.",
     queries=[
         cases_sql(
             f"""refunds AS t JOIN payments AS p USING (payment_id)
@@ -185,8 +189,9 @@ DISPUTES: Final = TodoKind(
     name="disputes",
     rank=260,
     title="Resolve open disputes",
-    advice="Their money stays frozen. Decide them, unless the shop does that itself. A card case's freeze is"
-    " listed once it is overdue: end it only if the shop does not respond.",
+    problem="Their money stays frozen.",
+    remedy="Decide them, unless the shop does that itself. The freeze of a card refund or dispute is listed"
+    " once it is overdue: end it only if the shop does not respond.",
     # A freeze normally ends without operators.
     queries=[_open_disputes(f"case_id IS NULL OR {_IS_OVERDUE_DISPUTE}")],
     alert_queries=[_open_disputes(_IS_OVERDUE_DISPUTE)],

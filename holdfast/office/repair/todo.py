@@ -3,11 +3,12 @@
 from collections.abc import Sequence
 from typing import Final
 
+from holdfast.monitoring.alert_texts import action_of
 from holdfast.office.bank.files.bank_list_commands import ConfirmBankList
 from holdfast.office.todo_list import Case, TodoKind, cases_sql
 
 
-def _name_processes(cases: Sequence[Case], _advice: str) -> str:
+def _name_processes(cases: Sequence[Case], _problem: str) -> str:
     return f"{', '.join(case.detail for case in cases)}: not connected to the database."
 
 
@@ -15,7 +16,12 @@ DATA_LOSS: Final = TodoKind(
     name="data_loss",
     rank=10,
     title="Recover from data loss",
-    advice="Payouts are stopped. Start with `holdfast recover report`.",
+    problem="Payouts are stopped.",
+    remedy=action_of("HoldfastDatabaseForgot"),
+    variant_remedies={
+        "in_doubt": "Get the bank's list of all payment files since the loss, and confirm its count and"
+        " total with `holdfast bank files confirm`.",
+    },
     is_urgent=True,
     queries=[
         cases_sql(
@@ -33,7 +39,8 @@ STOPPED_PROCESSES: Final = TodoKind(
     name="stopped_processes",
     rank=30,
     title="Start stopped processes",
-    advice="They are not connected to the database.",
+    problem="They are not connected to the database.",
+    remedy="Have an administrator start them, and read their logs if they stop again.",
     is_urgent=True,
     # Every process keeps a connection under its name, which any login can see.
     queries=[
@@ -56,7 +63,9 @@ QUARANTINE: Final = TodoKind(
     name="quarantine",
     rank=280,
     title="Replay or discard messages",
-    advice="They could not be processed.",
+    problem="They could not be processed.",
+    remedy="Fix the cause that each shows, and replay it. Tell the shop before you discard one of its"
+    " events.",
     queries=[cases_sql("recorded_messages WHERE state = 'open'", "first_seen_at", "record_id")],
     screen="/quarantine",
 )

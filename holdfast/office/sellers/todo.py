@@ -24,8 +24,9 @@ PASSWORD_RESETS: Final = TodoKind(
     name="password_resets",
     rank=290,
     title="Decide on password resets",
-    advice="Ask the shop to confirm the seller's identity, and not by their login there. To decline, open the"
-    " seller, choose Reset password and cancel the reset.",
+    problem="A request may also come from someone who took over the seller's login.",
+    remedy="Ask the shop to confirm the seller's identity, and not by their login there. To decline, open"
+    " the seller, choose Reset password and cancel the reset.",
     queries=[
         cases_sql(
             f"reset_requests AS r WHERE {is_open_sql('r')}",
@@ -44,7 +45,8 @@ LOCKED_SELLERS: Final = TodoKind(
     name="locked_sellers",
     rank=300,
     title="Check locked sellers",
-    advice="Unlock them once their shop has verified them.",
+    problem="Wrong passwords have blocked their withdrawals.",
+    remedy="Unlock them once their shop has verified them.",
     queries=[
         cases_sql(
             "sellers WHERE locked_by_failures",
@@ -63,8 +65,9 @@ ERASED_SELLERS: Final = TodoKind(
     name="erased_sellers",
     rank=310,
     title="Return money to erased sellers",
-    advice="They cannot withdraw it. Ask the shop to have them enrol again, and then reset their password. If"
-    " the shop pays them itself, claw the money back for it.",
+    problem="They cannot withdraw it.",
+    remedy="Ask the shop to have them enrol again, and then reset their password. If the shop pays them"
+    " itself, claw the money back for it.",
     # By balance, so that it does not matter how the money came. An erasure needs all balances to be 0.
     queries=[
         cases_sql(

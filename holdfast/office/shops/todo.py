@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from holdfast.monitoring.alert_texts import action_of
 from holdfast.office.shops.webhook_commands import RetryWebhook, SendTestWebhook
 from holdfast.office.todo_list import TodoKind, cases_sql, object_sql
 
@@ -9,14 +10,16 @@ FULL_QUEUES: Final = TodoKind(
     name="full_queues",
     rank=320,
     title="Contact shops that do not read events",
-    advice="Their queues are full or missing.",
+    problem="Their queues are full or missing.",
+    remedy=action_of("HoldfastShopQueueFull"),
     queries=[cases_sql("full_queues", "since", "shop_id", shop="shop_id")],
 )
 WEBHOOKS: Final = TodoKind(
     name="webhooks",
     rank=330,
     title="Contact shops whose webhooks fail",
-    advice="Their events are kept and retried. Retry at once when the shop has fixed its endpoint.",
+    problem="Their events are stored and retried.",
+    remedy="Send the shop its last status, and retry once it has fixed its endpoint.",
     queries=[
         cases_sql(
             """(SELECT shop_id, count(*) AS events, min(queued_at) AS queued_at,

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from holdfast.monitoring.alert_texts import action_of
 from holdfast.office.todo_list import TodoKind, cases_sql
 
 _IS_LIVE: Final = "expires_at > statement_timestamp()"
@@ -10,7 +11,8 @@ UNPROCESSED: Final = TodoKind(
     name="unprocessed",
     rank=90,
     title="Check the approvals process",
-    advice="Operators' requests are not being executed.",
+    problem="Operators' requests are not being executed.",
+    remedy=action_of("HoldfastRequestsNotExecuted"),
     is_urgent=True,
     queries=[
         cases_sql(
@@ -28,7 +30,8 @@ PROPOSALS: Final = TodoKind(
     name="proposals",
     rank=100,
     title="Approve or reject proposals",
-    advice="Each needs a second operator.",
+    problem="They have no effect yet.",
+    remedy=action_of("HoldfastProposalWaits"),
     queries=[cases_sql(f"proposals WHERE state = 'proposed' AND {_IS_LIVE}", "proposed_at", "proposal_id")],
     screen="/approvals",
 )

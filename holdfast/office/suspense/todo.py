@@ -10,7 +10,9 @@ SUSPENSE: Final = TodoKind(
     name="suspense",
     rank=220,
     title="Match bank entries",
-    advice="They belong to no order or payment yet.",
+    problem="They belong to no order or payment yet.",
+    remedy="Match or return each credit, and match or book each debit. Match a payment file's debit within"
+    " a business day, or payouts are paused.",
     queries=[
         cases_sql(f"bank_credits WHERE {IS_CREDIT_FOR_OPERATORS}", "received_at", "credit_id"),
         cases_sql(f"bank_debits WHERE {IS_OPEN_DEBIT}", "received_at", "debit_id"),

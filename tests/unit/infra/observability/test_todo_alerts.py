@@ -4,6 +4,7 @@ import pytest
 
 from holdfast.exporter.todo import REQUIRED_PROCESSES, TODO_ITEMS, TODO_OLDEST_SECONDS
 from holdfast.launcher.catalogue import PROCESSES
+from holdfast.monitoring.alert_texts import all_alert_texts
 from holdfast.office.todo_list import all_kinds
 from tests.unit.infra.observability.promtool import RULES, promtool, write_yaml
 
@@ -65,6 +66,14 @@ def _scenario(kind):
 def test_old_todo_item_triggers_its_own_alert_or_the_general_one(tmp_path):
     document = {"rule_files": [*map(str, RULES)], "tests": [*map(_scenario, all_kinds())]}
     assert "SUCCESS" in promtool("test", "rules", write_yaml(tmp_path / "todo.test.yaml", document))
+
+
+def test_todo_item_shares_its_remedy_only_with_its_own_alert():
+    alert_of_action = {text.action: name for name, text in all_alert_texts().items()}
+    shared = {name: kind.remedy for name, kind in all_kinds().items() if kind.remedy in alert_of_action}
+    assert shared
+    for name, remedy in shared.items():
+        assert alert_of_action[remedy] == _OWN_RULES[name][0]
 
 
 def test_the_exporter_expects_every_required_process_but_itself():
