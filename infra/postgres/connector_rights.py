@@ -86,18 +86,18 @@ CONNECTOR: Final = (
     ),
 )
 
-# The paragraph about this schema in docs/reference/database-roles.md.
+# The section about this schema in docs/reference/database-roles.md.
 ABOUT_CONNECTOR: Final = (
-    "The schema `connector` is the bank connector's journal. `holdfast_bank` has all rights on its tables."
-    " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"
-    " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay,"
-    " which payments have left or are cancelled, and the amounts of statement entries. `holdfast_relay` and"
-    " `holdfast_viewer` can read the amounts of statement entries and payments. `holdfast_bank_events` can"
-    " read the ids of statement entries. No other role has access."
-    " When operators bank by hand, `holdfast_approvals` inserts their requests, and only `holdfast_bank` can"
-    " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
-    " the function `note_file_taken`, under the operator who asked. Through the function `pause_for_debit` it"
-    " can pause all payouts, but not resume them. `holdfast_approvals` also inserts the requests for an"
-    " upload's dry run or a payer's name, whose answers only `holdfast_bank` can write, and operators cannot"
-    " read."
+    "Only these roles have access to the schema `connector`, the bank connector's journal.\n\n"
+    "- bank has all rights. It logs each exported payment file under the requesting operator with"
+    " `note_file_taken`. With `pause_for_debit` it can pause all payouts, but not resume them.\n"
+    "- Operators read the tables, and record decisions about files.\n"
+    "- approvals inserts requests for manual banking, an upload's dry run or a payer's name. Only bank writes"
+    " the answers. Those for manual banking are encrypted to a key in the requester's memory, and operators"
+    " cannot read the others.\n"
+    "- payout reads which accounts the connector can pay, which payments have left or are cancelled, and the"
+    " amounts of statement entries.\n"
+    "- relay and viewer read the amounts of statement entries and payments. viewer also reads the state of"
+    " files and payments, but no payer or payee.\n"
+    "- bank_events reads the ids of statement entries."
 )

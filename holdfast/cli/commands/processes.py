@@ -53,7 +53,13 @@ def run(
         ),
     ] = "",
 ) -> None:
-    """Run all Holdfast processes in the foreground, and restart any that exits."""
+    """
+    Run all Holdfast processes in the foreground, and restart any that exits.
+
+    Restarts wait up to 30 seconds. If a process exits with code 2 before it was ever ready, all stop, and
+    this command exits with 2. The processes share most of their memory, except one that was restarted or
+    whose file sets a variable such as PYTHONPATH.
+    """
     try:
         raise typer.Exit(supervise(names or (), env_dir, scale))
     except LaunchError as error:

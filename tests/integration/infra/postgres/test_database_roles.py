@@ -6,6 +6,7 @@ import secrets
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -122,14 +123,23 @@ def test_grants_list_exactly_the_existing_tables_and_views() -> None:
     assert {*metadata.tables} - used <= only_operators, "a table that no worker may use: name it here"
 
 
+def _documented_roles(listed: str) -> set[str]:
+    """Return the installed roles that the page means by `all`, `all but a, b` or `a, b`."""
+    [introduction] = re.findall(r"^The roles are .*", PAGE.read_text(), flags=re.MULTILINE)
+    every_name = set(re.findall(r"`holdfast_(\w+)`", introduction))
+    names = set(re.findall(r"\w+", listed))
+    meant = every_name - names if "all" in names else names
+    return {_installed_role(f"holdfast_{name}") for name in meant}
+
+
 def test_table_grants_match_the_documentation(granted_url: str) -> None:
     header, _, *rows = re.findall(r"^\|(.+)\|$", PAGE.read_text(), flags=re.MULTILINE)
-    roles = [cell.strip().strip("`") for cell in header.split("|")][1:]
+    letters = [cell.strip()[0] for cell in header.split("|")][1:]
     shown = set()
     for row in rows:
-        table, *cells = [cell.strip().strip("`") for cell in row.split("|")]
-        for role, letters in zip(roles, cells, strict=True):
-            shown |= {(_installed_role(role), table, letter) for letter in letters if letter != "-"}
+        tables, *cells = row.split("|")
+        for letter, listed in zip(letters, cells, strict=True):
+            shown |= set(product(_documented_roles(listed), re.findall(r"\w+", tables), [letter]))
     with psycopg.connect(granted_url) as connection:
         found = connection.execute(
             "SELECT grantee, table_name, privilege_type FROM information_schema.role_table_grants"
@@ -146,10 +156,11 @@ def test_column_grants_match_the_documentation(granted_url: str) -> None:
             " WHERE grantee::regrole::text LIKE 'holdfast\\_%'"
             " AND pg_class.oid = attrelid AND relnamespace = to_regnamespace(current_schema())"
         ).fetchall()
-    shown = re.findall(r"^- `(\w+)`: `(\w+)` (\w) \((.+)\)$", PAGE.read_text(), flags=re.MULTILINE)
+    shown = re.findall(r"^- `(\w+)`, (\w)\w+ by ([^:]+): (.+)$", PAGE.read_text(), flags=re.MULTILINE)
     assert {(role, table, _LETTER[right], column) for role, table, right, column in found} == {
-        (_installed_role(role), table, letter, column.strip("`"))
-        for role, table, letter, columns in shown
+        (role, table, letter, column.strip("`"))
+        for table, letter, listed, columns in shown
+        for role in _documented_roles(listed)
         for column in columns.split(", ")
     }
 
