@@ -266,6 +266,8 @@ contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
 	@$(bin)/python -m tools.tables_page
+	@$(bin)/python -m tools.accounts_page
+	@$(bin)/python -m tools.profile_page
 	@$(bin)/python -m tools.index_page
 	@$(bin)/python -m tools.process_files
 

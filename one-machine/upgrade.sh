@@ -109,7 +109,7 @@ filter_caddy_log() {
 
 print_way_back() {
     [ -d $previous_dir/systemd ] || return 0
-    echo "You can still roll back: see docs/operate/roll-back.md."
+    echo "You can still roll back: see docs/operate/upgrade.md#roll-back."
     is_unfinished upgrade || echo "Once you trust the release, run: $script finalize"
 }
 
@@ -144,7 +144,7 @@ refuse_older_commit() {
     installed_commit=$(cat "$commit_file")
     if [ "$1" != "$installed_commit" ] && in_clone merge-base --is-ancestor "$1" "$installed_commit" 2>/dev/null; then
         fail "commit $1 is older than the installed $installed_commit." \
-            "Check out a newer one in $source_dir, or see docs/operate/roll-back.md."
+            "Check out a newer one in $source_dir, or see docs/operate/upgrade.md#roll-back."
     fi
 }
 
@@ -153,7 +153,7 @@ refuse_older_version() {
     new_version=$(version_in "$venv")
     dpkg --compare-versions "$new_version" ge "$1" ||
         fail "release $new_version is older than the installed $1." \
-            "Check out a newer one in $source_dir, or see docs/operate/roll-back.md."
+            "Check out a newer one in $source_dir, or see docs/operate/upgrade.md#roll-back."
 }
 
 # A commit of another branch may be newer, and still lack a migration.

@@ -12,7 +12,7 @@ When you change the code:
   `ignored` and into the trigger's arguments.
 - If a worker writes one of the tables, describe that change in `routine`.
 - A new table goes into `SAFEGUARDS`, with a trigger and baseline as in `*_safeguard_baseline.py`. Otherwise
-  list it under "What the audit does not see" in docs/operate/audit.md.
+  list it in the docstring of `accounting/audit/__init__.py`.
 - A command for the database owner has no operator's login. List its actions in `UNAUTHENTICATED_ACTIONS`.
 - A migration that changes rows inserts an operator action in the same transaction. List the action with its
   tables in `UNAUTHENTICATED_ACTIONS`.
@@ -155,6 +155,7 @@ UNAUTHENTICATED_ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "forgetting_ended": ("forgotten",),
     "data_loss_declared": ("forgotten",),
     "audited_in_full": (),
+    "connector_retired": (),
     "ledger_resealed": (),
     "replay_asked_for": (),
     "replay_given_up": (),

@@ -151,7 +151,7 @@ def test_a_machine_that_the_script_has_installed_upgrades(tmp_path):
 def update_python(shell):
     """The running processes keep their build until the reboot, and the next update deletes it."""
     [old_python] = read_pythons(shell)
-    [update_and_reboot] = read_commands("run-one-machine.md", "Security updates")
+    [update_and_reboot] = read_commands("one-machine.md", "Security updates")
     update = update_and_reboot.removesuffix("; reboot")
     shell.type(update)
     assert read_pythons(shell) == {old_python}

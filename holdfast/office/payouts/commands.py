@@ -201,6 +201,10 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     one arises after the first operator's run, the approval must be proposed again.
 
     If the seller's password or bank account is new, the payout still waits until the cooling-off period ends.
+
+    A reset, a request for one or a revoked shop key is a warning if it happened in the last 30 days, or since
+    the withdrawal was requested. A new limit, freeze, debt, lost verification or removed account needs no new
+    proposal; all but the limit stop the payout anyway.
     """
 
     policy = _review_policy("withdrawal approve")

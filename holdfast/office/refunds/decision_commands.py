@@ -351,6 +351,10 @@ class RequestRefund(_RefundingDecision):
     proposal. If the shop has opened a dispute of only these sellers, resolve that instead. Holdfast pays a
     transfer back, and the shop makes a card order's refund at the provider. Released money is refundable only
     within the shop's --refund-days.
+
+    A proposal holds the unreleased shares that it would refund. If it fails, is rejected or expires, they
+    wait one more protection day, in which you can propose again. New decisions wait while a replay runs, and
+    one that a restore loses must be repeated.
     """
 
     policy = Policy(

@@ -21,7 +21,6 @@ _WHOLE_ON = (
     "docs/runbook",
     "docs/operate/",
     "docs/start/quick-start",
-    "docs/start/local-",
     "docs/finance/approvals",
 )
 

@@ -61,9 +61,7 @@ def test_site_contains_no_python_files(site: Path) -> None:
 
 
 def test_copy_button_copies_commands_without_their_output(site: Path) -> None:
-    pages = "".join(
-        (site / name).read_text() for name in ("start/quick-start.html", "shops/connect-with-http.html")
-    )
+    pages = "".join((site / name).read_text() for name in ("start/quick-start.html", "shops/http.html"))
     copied = [unescape(attribute) for attribute in re.findall(r'data-copy="([^"]*)"', pages)]
     assert {"HOLDFAST_PROTECTION_DAY_SECONDS=3 make up", "python examples/first_payout.py"} <= set(copied)
     curl = next(command for command in copied if "/v1/order.paid" in command)
@@ -98,6 +96,6 @@ def test_search_leaves_out_the_changelog(site):
 
 def test_search_weights_reference_and_internals_below_the_guides(site):
     entries = search_entries(site)
-    assert entries["reference/refunds.html"]["boost"] == 0.2
+    assert entries["reference/contract.html"]["boost"] == 0.2
     assert entries["internals/decisions.html"]["boost"] == 0.2
     assert "boost" not in entries["shops/refunds.html"]

@@ -100,7 +100,13 @@ def _republish(owner, harness):
     )
 
 
+def _retire_connector(owner, harness):
+    harness.execute("INSERT INTO connector.journal (bank_id) VALUES ('sim')")
+    assert owner("bank", "retire-connector", "--why", "replaced", "--json").json["bank"] == "sim"
+
+
 _USES = {
+    "bank retire-connector": _retire_connector,
     "retention run": _retain,
     "migrate": lambda owner, _: owner("migrate", "--finalize"),
     "database roles": lambda owner, _: owner("database", "roles"),

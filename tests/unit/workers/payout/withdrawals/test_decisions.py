@@ -376,7 +376,7 @@ def test_replayed_withdrawal_needs_a_bank_query_unless_the_restored_balance_cove
 ):
     """
     The original decision was lost in a restore and may have depended on a later escrow release.
-    See "Withdrawals that raced a release" in docs/operate/replay.md.
+    See `workers.recovery.undecided_withdrawals`.
     """
     impact = DataLossImpact(may_be_decided=True, released_minor=released_since)
     assert withdraw_50_after_restore(impact, available=at_restore_point + released_since) == decision
