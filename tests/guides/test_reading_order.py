@@ -102,6 +102,13 @@ def read_onboarding():
     return f"{onboarding}\n"
 
 
+def read_situations():
+    script = (CHECKOUT / "examples/situations.py").read_text()
+    situations = re.findall(r"\ndef (\w+)\(sandbox: Sandbox\)", script)
+    assert len(situations) == 11
+    return situations
+
+
 @pytest.mark.timeout(600)
 def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monkeypatch):
     blocks = _BLOCK.findall(sections("README.md")["Try it"])
@@ -119,9 +126,6 @@ def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monke
     next_pages = read_guide(_PATH[1:], port)
     inspection = quick_start.pop("Inspect the result")
     assert _COMMAND.findall("".join(quick_start.values())) == [up, *to_the_payout]
-    script = (CHECKOUT / "examples/situations.py").read_text()
-    situations = re.findall(r"\ndef (\w+)\(sandbox: Sandbox\)", script)
-    assert len(situations) == 11
 
     for name in [name for name in os.environ if name.startswith("HOLDFAST_")]:
         monkeypatch.delenv(name)
@@ -139,14 +143,12 @@ def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monke
         installation.up()
         *_, events = map(reader.type, to_the_payout)
         assert events.split()[-1] == "payout.settled"
-        name, counts = scale.removesuffix(" make up").split("=", 1)
-        Installation(tmp_path / ".local", caller=caller | {name: counts}).up()
         held, paid = map(reader.type, by_card)
         assert json.loads(held)["type"] == "order.held"
         assert "by card" in paid
         reader.follow(inspection)
         printed = reader.follow(first_page + next_pages + over_http + read_onboarding() + testing)
-        assert [name for name in situations if f"\n{name}: " not in printed] == []
+        assert [name for name in read_situations() if f"\n{name}: " not in printed] == []
         others = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0)}
         reader.wait_for_balances(_BALANCES | others)
         wait_for_shipments("acme", {"o-3", "o-4", "o-6", "o-8"})
@@ -158,3 +160,10 @@ def test_readme_quick_start_and_shop_guide_work_in_reading_order(tmp_path, monke
         reader.wait_for_balances(_BALANCES)
         wait_for_shipments("maple", {"o-3", "o-4", "o-6", "o-8"})
         reader.type("holdfast audit")
+
+        # Last, because more workers slow down a small machine.
+        name, counts = scale.removesuffix(" make up").split("=", 1)
+        scaled = Installation(tmp_path / ".local", caller=caller | {name: counts})
+        leaving.callback(scaled.down)
+        scaled.up()
+        assert (tmp_path / ".local/log/escrow.4.log").exists()
