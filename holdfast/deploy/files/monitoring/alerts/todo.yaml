@@ -111,5 +111,5 @@ groups:
           description: >-
             A to-do item without an alert of its own is over a day old. With `bank.by_hand`, only business days count.
 
-            Action: Follow its remedy in the console's overview.
+            Action: Follow its remedy in the console's overview or in `holdfast todo`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-to-do-item-is-overdue'
