@@ -265,6 +265,7 @@ contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages
 	@$(bin)/python -m tools.commands_page
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
+	@$(bin)/python -m tools.runbook_page
 	@$(bin)/python -m tools.tables_page
 	@$(bin)/python -m tools.accounts_page
 	@$(bin)/python -m tools.profile_page

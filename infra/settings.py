@@ -165,7 +165,7 @@ class Settings(BaseSettings):
     model_config = SettingsConfigDict(env_prefix="HOLDFAST_", frozen=True, hide_input_in_errors=True)
 
     environment: Environment = Environment.DEVELOPMENT
-    """`production` enables the [production checks](../operate/logins.md#production-checks)."""
+    """`production` enables the [production checks](../operate/security.md#production-checks)."""
     broker_url: AmqpDsn = Field(repr=False)
     """RabbitMQ's address: `amqp://…` or `amqps://…`, with user, password and vhost."""
     broker_management_url: Annotated[HttpUrl, AfterValidator(_names_its_user)] | None = Field(
@@ -173,13 +173,13 @@ class Settings(BaseSettings):
     )
     """
     RabbitMQ's management API, `https://user:password@host:15671`, for
-    [verifying the broker](../operate/rabbitmq.md#verify-the-broker) in `topology verify` and `doctor`.
+    [verifying the broker](../operate/servers.md#verify-the-broker) in `topology verify` and `doctor`.
     Production allows `http` only on loopback.
     """
     database_url: Annotated[str, AfterValidator(check_database_url)] = Field(repr=False)
     """
     PostgreSQL's address in libpq's form, `postgresql://…`, optionally with
-    [several hosts](../operate/postgresql.md#failover).
+    [several hosts](../operate/servers.md#failover).
     """
     database_schema: Annotated[str, AfterValidator(_is_schema_name)] = PUBLIC_SCHEMA
     """
@@ -270,17 +270,17 @@ class Settings(BaseSettings):
     broker_requeue_seconds: Annotated[int, Field(ge=20, le=3_600)] = 140
     """
     The longest time that the broker takes to requeue the messages of a lost node's consumers. Releases then
-    pause for 20 seconds more. [Lower it](../operate/rabbitmq.md#losing-a-broker-node) only with the broker's
+    pause for 20 seconds more. [Lower it](../operate/servers.md#losing-a-broker-node) only with the broker's
     timeouts.
     """
     broker_streams: bool = True
     """
-    False for a [broker without streams](../operate/managed-services.md), such as Amazon MQ. That
+    False for a [broker without streams](../operate/servers.md#managed-services), such as Amazon MQ. That
     overrides `HOLDFAST_KEEP_INBOUND`, and each relay then keeps its data-loss checkpoints in memory.
     """
     keep_inbound: bool = True
     """
-    Keep inbound events in a stream, for [replay](../operate/backup.md#recover-from-data-loss) after data
+    Keep inbound events in a stream, for [replay](../operate/recover.md) after data
     loss. Read by the relay and `holdfast topology`.
     """
     keep_inbound_seconds: Annotated[PositiveInt, Field(ge=600)] = DAY_SECONDS
@@ -318,8 +318,8 @@ class Settings(BaseSettings):
     """Concurrent password checks per process. Each uses `HOLDFAST_ARGON2_MEMORY_KIB`."""
     cooling_off_seconds: Annotated[NonNegativeInt, Field(le=30 * DAY_SECONDS)] | None = None
     """
-    How long [withdrawals wait](seller-rules.md#pending-withdrawals) after a new password or bank account: one
-    `HOLDFAST_PROTECTION_DAY_SECONDS` if unset, disabled by 0.
+    How long [withdrawals wait](../shops/sellers.md#pending-withdrawals) after a new password or bank
+    account: one `HOLDFAST_PROTECTION_DAY_SECONDS` if unset, disabled by 0.
     """
 
     closing_notice_seconds: Annotated[NonNegativeInt, Field(le=365 * DAY_SECONDS)] | None = None
@@ -330,17 +330,17 @@ class Settings(BaseSettings):
 
     mark_seconds: PositiveFloat = 1.0
     """
-    How often a relay [checks for data loss](../operate/data-loss.md) and writes a
-    checkpoint. A shorter [outage](interruptions.md) can go unnoticed.
+    How often a relay [checks for data loss](../operate/recover.md) and writes a
+    checkpoint. A shorter [outage](../operate/monitoring.md#outages-delay-releases) can go unnoticed.
     """
 
     chain_head_seconds: PositiveFloat = 60.0
-    """How often the head of the ledger's [hash chain](../operate/audit.md#hash-chain) is signed."""
+    """How often the head of the ledger's [hash chain](../operate/security.md#hash-chain) is signed."""
     chain_export_folder: DirectoryPath | None = None
     """Existing folder to which signed heads are written, preferably on another machine."""
 
     retain_events_days: _RetentionDays | None = None
-    """[Retention](../operate/retention.md) of `order.funded` and `hold.released`; at least 30."""
+    """[Retention](../operate/backup.md#retention) of `order.funded` and `hold.released`; at least 30."""
     retain_messages_days: _RetentionDays | None = None
     """Retention of signed messages; at least 30."""
     retain_inbox_days: Annotated[int, Field(ge=EVENT_ID_DAYS, le=_CENTURY_DAYS)] | None = None
@@ -396,7 +396,7 @@ class Settings(BaseSettings):
 
     console_address: str = "127.0.0.1"
     """
-    Listen address of the [web console](../operate/serve-console.md). Any but loopback needs a
+    Listen address of the [web console](../operate/security.md#web-console). Any but loopback needs a
     TLS certificate or a TLS proxy.
     """
     console_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8480
@@ -415,15 +415,15 @@ class Settings(BaseSettings):
     console_identity_header: str | None = None
     """
     The header in which that proxy names whom it has
-    [authenticated](../operate/serve-console.md#add-a-second-factor), such as `X-Forwarded-Email`.
+    [authenticated](../operate/security.md#add-a-second-factor), such as `X-Forwarded-Email`.
     """
     console_identities: str | None = None
     """The one database login that each such person may use: `ada@example.com=ada,ben@example.com=ben`."""
 
     api_address: str = "127.0.0.1"
     """
-    Listen address of the [HTTP API](../operate/processes.md#serve-the-http-api). Any but loopback needs a TLS
-    certificate or a TLS proxy.
+    Listen address of the [HTTP API](../operate/deploying.md#serve-the-api-and-the-seller-page). Any but
+    loopback needs a TLS certificate or a TLS proxy.
     """
     api_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8470
     """The API's port, which its copies on one machine share; 0 picks a free one and logs it."""
@@ -442,21 +442,21 @@ class Settings(BaseSettings):
     ] = None
     """
     The API's address as shops use it, such as `https://escrow.example.com`. Relays
-    [check it](interruptions.md#check-the-api) every second, and delay releases while it cannot take a
+    [check it](../operate/monitoring.md#check-the-api) every second, and delay releases while it cannot take a
     dispute. `init --api-url` sets it. An empty value switches the check off.
     """
 
     sellers_address: str = "127.0.0.1"
     """
-    Listen address of the [seller page](../operate/processes.md#serve-the-seller-page). Any but loopback needs
-    a TLS certificate or a TLS proxy.
+    Listen address of the [seller page](../operate/deploying.md#serve-the-api-and-the-seller-page). Any but
+    loopback needs a TLS certificate or a TLS proxy.
     """
     sellers_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8490
     """The page's port; 0 picks a free one and logs it."""
     sellers_url: HttpUrl | None = None
     """
     The address that sellers open, such as `https://payouts.example.com`. `api` needs it too, to create links,
-    and `payout` to verify passkeys. A [new host name](../operate/processes.md#change-the-pages-address) makes
+    and `payout` to verify passkeys. A [new host name](../operate/deploying.md#change-the-pages-address) makes
     every passkey unusable.
     """
     sellers_tls_certificate: FilePath | None = None

@@ -1,5 +1,5 @@
 # Has the relays check the API as the heartbeat does: on loopback, with the name's certificate and no proxy.
-# See docs/reference/interruptions.md#check-the-api. Needs alerts.sh.
+# See docs/operate/monitoring.md#check-the-api. Needs alerts.sh.
 # shellcheck shell=bash disable=SC2154
 
 relay_file=$config_dir/relay.env

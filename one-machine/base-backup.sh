@@ -42,12 +42,12 @@ for backup in reversed(json.load(sys.stdin)[0]["backup"]):
 ask_for_older_backup() {
     local older
     older=$(awk -v failed="$2" 'is_older { print $1 } $1 == failed { is_older = 1 }' <<< "$1")
-    [ -n "$older" ] || fail "there is no older backup. See \"A damaged backup\" in docs/operate/restore-cases.md."
+    [ -n "$older" ] || fail "there is no older backup. See \"A damaged backup\" in docs/operate/restore.md."
     echo "These are older. A name with \"_\" also needs the full backup that it begins with."
     echo "$older"
     ask backup "Type one, such as ${older%%$'\n'*}, or nothing to stop: "
     grep -qxF -- "$backup" <<< "$older" ||
-        fail "no older backup was chosen. See \"A damaged backup\" in docs/operate/restore-cases.md."
+        fail "no older backup was chosen. See \"A damaged backup\" in docs/operate/restore.md."
 }
 
 # find_damaged_log FIRST LAST: prints the first one that the archive cannot supply. PostgreSQL would wait for it for

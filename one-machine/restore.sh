@@ -416,7 +416,7 @@ END
 END
     else
         cat <<END
-  The backup's release needs all of them in a CSV file, as in docs/operate/lost-connector.md#if-the-figures-differ:
+  The backup's release needs all of them in a CSV file, as in docs/operate/recover.md#if-the-figures-differ:
     holdfast bank files confirm --list received.csv --evidence "the bank's list"  # $2
 END
     fi

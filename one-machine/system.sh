@@ -38,7 +38,7 @@ refuse_upgraded_system() {
     for version in "${!postgres_versions[@]}"; do
         if [ "$version" -lt "$debian_version" ] && [ -d "$clusters_config_dir/${postgres_versions[$version]}/main" ]; then
             fail "this machine has the database of Debian $version, but was upgraded to Debian $debian_version." \
-                "Restore it on an empty Debian $version: see docs/operate/run-one-machine.md#debian-12."
+                "Restore it on an empty Debian $version: see docs/operate/one-machine.md#debian-12."
         fi
     done
 }

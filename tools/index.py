@@ -20,7 +20,7 @@ _SECTIONS: Final = {
     "Try it locally": "demo up down status sandbox",
     "Get started": "init deploy migrate topology run worker doctor contract",
     "Daily finance work": "console suspense reconcile safeguarding withdrawal proposal",
-    "Inspect": "balances statement report order trace audit chain actions",
+    "Inspect": "todo balances statement report order trace audit chain actions",
     "Money": "payouts releases refund dispute loss clawback book",
     "Shops and banks": "shop seller bank provider events",
     "Administration": "operator limit keys database quarantine retention recover",

@@ -1,4 +1,4 @@
-"""The columns of each report format, and what one row means. See docs/reference/provider-reports.md."""
+"""The columns of each report format, and what one row means. See docs/reference/bank-files.md."""
 
 import re
 from collections.abc import Callable
@@ -229,7 +229,7 @@ LAYOUTS: Final = (
     ),
     Layout(
         ReportFormat.GENERIC,
-        export="the generic format in docs/reference/provider-reports.md",
+        export="the generic format in docs/reference/bank-files.md",
         default_names=(),
         settlement="settlement_id",
         currency="currency",

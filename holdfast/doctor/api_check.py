@@ -39,7 +39,7 @@ def _diagnose(connection: Connection) -> Diagnosis:
                 False,
                 f"the relays' HOLDFAST_API_CHECK_URL has never passed ({problem}), {_RISK}",
                 "start the API, let the relays reach it, or correct that setting: see"
-                " docs/reference/interruptions.md#check-the-api",
+                " docs/operate/monitoring.md#check-the-api",
             )
         case CheckStatus.UNSET:
             if not find_process_sessions(connection, ["api"]):

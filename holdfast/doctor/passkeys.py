@@ -60,7 +60,7 @@ def _check_host(host: str, stored: Mapping[tuple[ShopId, str], int]) -> Iterator
             True,
             f"stranded by a new host name: {counts}",
             f"put the old host name back into HOLDFAST_SELLERS_URL and {_RESTART}, or reset those sellers'"
-            " passwords (docs/shops/lost-device.md); they can still withdraw",
+            " passwords (docs/shops/passkeys.md); they can still withdraw",
         )
 
 

@@ -39,7 +39,7 @@ _MAX_REASON_CHARACTERS = 500
 # The output of `erl_call` when it cannot reach the node.
 _NOT_CONNECTED = "failed to connect to node"
 _CONNECTING_TRIES = 5
-# The timeouts that docs/operate/rabbitmq.md gives for a cluster. Brokers before 4.3 ignore the second one.
+# The timeouts that docs/operate/servers.md gives for a cluster. Brokers before 4.3 ignore the second one.
 _CLUSTER_TIMEOUTS = "-kernel net_ticktime 15 -rabbit consumer_disconnected_timeout 1000"
 _NOT_INSTALLED = "RabbitMQ is not installed: run `holdfast up`, or set HOLDFAST_BROKER_URL to your server"
 
@@ -232,7 +232,7 @@ class PrivateRabbitMQ:
                 "cluster_formation.peer_discovery_backend": "classic_config",
                 # One seed for all: on 4.x a new node waits 11 s for each listed one that does not answer.
                 "cluster_formation.classic_config.nodes.1": self.member.everybody[0],
-                # What docs/operate/rabbitmq.md asks of every cluster: the smaller side stops serving, so
+                # What docs/operate/servers.md asks of every cluster: the smaller side stops serving, so
                 # that exchanges and bindings can't come to differ (a node with Khepri does so by itself and
                 # leaves this unread); and not every queue's leader on one node.
                 "cluster_partition_handling": "pause_minority",

@@ -34,7 +34,7 @@ _SHOP_QUEUE = re.compile(r"events\.([a-z0-9-]{1,64})")
 # The remedy for lanes that were declared for a different day length.
 PRUNE = "`holdfast topology prune` deletes it"
 _OLD_LANE = re.compile(r"delay\.(rung\.)?[0-9]+")
-# Erlang's default `net_ticktime`, and the one that docs/operate/rabbitmq.md recommends.
+# Erlang's default `net_ticktime`, and the one that docs/operate/servers.md#rabbitmq recommends.
 _DEFAULT_TICKTIME = 60
 _SHORT_TICKTIME = 15
 # On 4.x both are part of every broker; on 3.10 an upgraded cluster may lack them.

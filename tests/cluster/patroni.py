@@ -153,7 +153,7 @@ class PatroniCluster:
             member.start()
 
     def url(self, database: str, login: str = SUPERUSER, password: str | None = None) -> str:
-        """Return the multi-host URL that docs/operate/postgresql.md recommends."""
+        """Return the multi-host URL that docs/operate/servers.md#postgresql recommends."""
         hosts = ",".join(f"{LOOPBACK}:{member.port}" for member in self.members)
         password = password or self.members[0].password
         return f"postgresql://{login}:{password}@{hosts}/{database}?target_session_attrs=read-write"

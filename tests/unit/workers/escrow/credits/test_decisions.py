@@ -1,4 +1,4 @@
-"""Which of a shop's accounts pay for a credit to a seller; see docs/shops/credit-a-seller.md."""
+"""Which of a shop's accounts pay for a credit to a seller; see docs/shops/recipes.md."""
 
 import itertools
 from functools import partial

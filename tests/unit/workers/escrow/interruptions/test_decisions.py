@@ -1,4 +1,4 @@
-"""How long releases wait after an outage or a pause; see docs/reference/interruptions.md."""
+"""How long releases wait after an outage or a pause; see docs/operate/monitoring.md."""
 
 from datetime import UTC, datetime, timedelta
 

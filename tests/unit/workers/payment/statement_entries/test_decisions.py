@@ -162,7 +162,7 @@ def test_closest_underpayment_within_the_shops_tolerance_funds_the_order() -> No
     assert decide_shortages(credits_, [a_payment(8), a_payment(9, shop="other")], tolerances) == []
 
 
-# --- whose credit it is: docs/reference/bank-entries.md ---
+# --- whose credit it is: docs/internals/bank.md#matching-credits-to-orders ---
 
 
 def credit_of(shop, number, amount=100):

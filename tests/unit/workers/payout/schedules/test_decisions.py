@@ -1,4 +1,4 @@
-"""When a schedule is due, and which runs it allows (docs/shops/scheduled-payouts.md)."""
+"""When a schedule is due, and which runs it allows (docs/shops/sellers.md)."""
 
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta

@@ -235,7 +235,7 @@ def withdraw(amount, available=100_00, **facts):
     [(300_00, 50_00, 250_00), (1000_00, 100_00, 900_00), (80_00, 70_00, 10_00), (80_00, 50_00, 30_00)],
 )
 def test_everything_but_the_holdback_can_be_withdrawn(available, holdback, most):
-    """The amounts are taken from the examples in docs/shops/holdback.md."""
+    """The amounts are taken from the examples in docs/shops/terms.md#minimum-and-holdback."""
     conditions = Conditions(minimum_minor=10_00, holdback_minor=holdback)
     assert withdraw(most, available, conditions=conditions) == Reserve()
     refusal = withdraw(most + 1, available, conditions=conditions)

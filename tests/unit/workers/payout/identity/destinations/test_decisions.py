@@ -1,4 +1,4 @@
-"""Which bank accounts are accepted, count as the same, or are closed (docs/reference/seller-rules.md)."""
+"""Which bank accounts are accepted, count as the same, or are closed (docs/shops/sellers.md)."""
 
 import pytest
 

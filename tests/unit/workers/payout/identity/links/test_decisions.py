@@ -1,4 +1,4 @@
-"""Which shops get a link to the seller page, and how long it lasts (docs/reference/seller-rules.md)."""
+"""Which shops get a link to the seller page, and how long it lasts (docs/shops/sellers.md)."""
 
 from datetime import datetime
 
