@@ -54,6 +54,7 @@ class KeptFiles:
         """
         self.folder = folder
         # For what only this folder's connector needs. Writing there does not change `version`.
+        # Backups leave it out: it changes every second, and nothing in it needs restoring.
         self.local = folder / ".local"
         # The names of the files that were written and are not copied yet, if there is a copy.
         self.changed: set[str] = set()
