@@ -160,20 +160,26 @@ _AWAIT_RELEASES = (
     " shops have resent their events, and run `holdfast recover report` again"
 )
 _ASK_FOR_AMOUNT = (
-    "keep payouts stopped, and ask the bank what it has paid. If the shop has refunded another amount under"
-    " the id of a lost resolution, have it settle the difference with the buyer. If the payee is a seller,"
-    " stop their payouts with `holdfast seller freeze` until the difference is settled. Only then override"
-    " this finding"
+    "keep payouts stopped, and ask the bank what it has paid. An open transfer does not settle by itself."
+    " `holdfast withdrawal resolve` or `holdfast refund resolve` with --paid books Holdfast's amount, not the"
+    " bank's, which is enough if only the bank's list was mistyped. Never use --not-paid for money that has"
+    " left: all of it could leave again. If the shop has refunded another amount under the id of a lost"
+    " resolution, have it settle the difference with the buyer. If a seller has got too much, stop their"
+    " payouts with `holdfast seller freeze` until the difference is settled. Only then override this finding"
 )
 _ASK_FOR_OUTCOME = (
-    "keep payouts stopped, and ask the bank whether it has paid. If its status is wrong, have the bank"
-    " correct it. If the books are wrong, the payee is paid twice or never: tell the shop, and stop a"
-    " seller's payouts with `holdfast seller freeze` until that is settled. Only then override this finding"
+    "keep payouts stopped, and ask the bank whether it has paid. If it confirms Holdfast's state, as for a"
+    " transfer that operators have resolved, override this finding. Otherwise tell the shop, because the"
+    " payee can be paid twice or never. If the bank has made a payout that Holdfast shows as failed or"
+    " returned, stop that seller's payouts with `holdfast seller freeze` until that is settled. Only then"
+    " override this finding"
 )
 _CHECK_BANK = (
-    "check that HOLDFAST_BANK_URL names this installation's bank, and that the connector has its own folder"
-    " `kept`. Then run `holdfast recover report` again. If the transfer is still missing, keep payouts"
-    " stopped, and ask the bank whether it has paid"
+    "check that HOLDFAST_BANK_URL names this installation's bank, and that a connector still has its earlier"
+    " database and folder `kept`. Then run `holdfast recover report` again. If the transfer is still missing,"
+    " keep payouts stopped, and ask the bank whether it has paid. Record the answer for an open transfer with"
+    " `holdfast withdrawal resolve` or `holdfast refund resolve`. A resolved transfer stays listed, so"
+    " override this finding once Holdfast's state agrees with the bank's answer"
 )
 CHARGE_LOST_PAYMENT = (
     "If the bank has rejected the lost payment, only fail the newer transfer. Otherwise: (a) pay that amount"
