@@ -42,7 +42,8 @@ STOPPED_PROCESSES: Final = TodoKind(
     problem="They are not connected to the database.",
     remedy="Have an administrator start them, and read their logs if they stop again.",
     is_urgent=True,
-    # Every process keeps a connection under its name, which any login can see.
+    # Every process keeps a connection under its name, which any login can see. So this misses a hung
+    # process, and a stopped one that another installation runs in the same database; alerts cover those.
     queries=[
         cases_sql(
             """(SELECT unnest(CAST(:processes AS text[])) AS name

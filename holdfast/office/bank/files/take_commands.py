@@ -59,7 +59,11 @@ class ConnectorRequest(Disclosure):
 
 
 class TakePayments(ConnectorRequest):
-    """Have the connector write all waiting payments into files, and give them to this operator."""
+    """
+    Have the connector write all waiting payments into files, and give them to this operator.
+
+    Each file goes to one operator: of two who ask at once, the second gets nothing.
+    """
 
     policy = Policy("bank files take", Approval.ONE)
 

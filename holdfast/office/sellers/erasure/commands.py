@@ -35,8 +35,8 @@ class EraseSeller(Command):
     Erase a seller's password, passkey and accounts, and end their schedules and links.
 
     It is refused while the seller has a balance, a debt, an open hold, an unfinished payout or a freeze.
-    Accounts that were never paid are overwritten at once. Paid ones and the verified name are overwritten
-    when their retention period ends. The seller can come back only through a password reset.
+    Accounts that no bank was asked to pay are overwritten at once. The others and the verified name are
+    overwritten when their retention period ends. The seller can come back only through a password reset.
     """
 
     policy = Policy("seller erase", Approval.TWO, "erasing a seller", area=Area.SENDERS)
