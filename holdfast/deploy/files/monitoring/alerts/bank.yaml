@@ -59,7 +59,7 @@ groups:
 
             Action: Run `holdfast bank files show ID`. If the file still waits in `out`, repair the bank's client.
             Otherwise find out where it is (runbook: The outcome of an upload is unknown). Never copy its payments into
-            another file.
+            another file, which could pay them twice.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-bank-does-not-answer-a-payment-file'
 
       - alert: HoldfastProviderFetchFailing
@@ -98,8 +98,8 @@ groups:
         annotations:
           summary: 'A stop keeps {{ $value | humanize }} payment files from being uploaded'
           description: >-
-            A payout block caught a payment between its file's creation and upload. The file is uploaded if the block
-            ends.
+            A payout block, such as a pause or a freeze, caught a payment between its file's creation and upload. The
+            file is uploaded if the block ends.
 
             Action: `holdfast bank files list` names the file, and `holdfast payouts list` the block. To send the other
             payments in a new file, run `holdfast bank files discard`. If the sent-file archive was restored from a

@@ -120,7 +120,7 @@ groups:
         annotations:
           summary: '{{ $value | humanize }} events are unread in {{ $labels.queue }}'
           description: >-
-            A shop's event queue is filling the broker's disk.
+            A shop has over 100,000 unread events, which fill the broker's disk.
 
             Action: Contact the shop, which `holdfast doctor` names. Do not purge the queue.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-shop-does-not-read-its-events'

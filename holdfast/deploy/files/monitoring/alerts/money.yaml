@@ -74,7 +74,7 @@ groups:
 
             Action: Watch `holdfast releases status`. If the total grows and `holdfast doctor` says that relays cannot
             reach the API, repair it, or correct their `HOLDFAST_API_CHECK_URL`. Otherwise find out why relays restart
-            or log `outage_recorded`, and run two.
+            or log `outage_recorded` or `api_check_failing`, and run two relays.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#outages-delay-releases'
 
       # Only the process `api` exports the counter of requests.
@@ -119,7 +119,7 @@ groups:
             Holds are due by the database's clock, which is probably ahead, but not by the worker's
             (`holds_await_clock`).
 
-            Action: Fix the time on the database's machine (runbook: A clock is wrong).
+            Action: Find out which clock is wrong, and fix it (runbook: A clock is wrong).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#holds-wait-for-a-second-clock'
 
       # Single unpaid orders need no operator. The gauge counts shops whose credits have stopped altogether.
@@ -371,6 +371,6 @@ groups:
             lost or altered.
 
             Action: If `holdfast doctor` reports data loss, follow docs/operate/recover.md. Otherwise someone with the
-            owner's rights changed history: pause payouts, preserve the database, run `holdfast chain verify` and
-            compare with a backup.
+            owner's rights changed history: pause payouts, preserve the database, run `holdfast chain verify --against
+            chain-heads.jsonl` with your exported hashes, and compare with a backup.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-hash-chain-was-rewritten'

@@ -32,8 +32,8 @@ groups:
             After four days the bank has neither paid nor rejected a transfer. With `bank.by_hand`, only business days
             count.
 
-            Action: Ask the bank. Sign the payment file if it waits there. If the order has lapsed, cancel its payments
-            (runbook: An accepted file is never paid).
+            Action: Ask the bank. Sign the payment file if it waits there. If it has lapsed unsigned, cancel its
+            payments (runbook: An accepted file is never paid).
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-transfer-takes-days'
 
       # A single failure is usually the seller's closed account. More than 10% points to the bank or to Holdfast.
@@ -66,8 +66,8 @@ groups:
             (`bank_paid_another_account`). Nothing is resent.
 
             Action: Run `holdfast recover report`, and ask the bank in writing what it moved. If it paid a payout that
-            Holdfast shows as failed, the seller has the money twice: pause that shop's payouts. For another account,
-            follow docs/operate/recover.md.
+            Holdfast shows as failed, the seller has the money twice: pause that shop's payouts. If it paid another
+            account, follow the report's remedy and docs/operate/recover.md.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-bank-contradicts-itself'
 
       # A buyer is waiting for the money, and refunds are not retried automatically.

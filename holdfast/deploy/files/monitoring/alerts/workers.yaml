@@ -135,10 +135,10 @@ groups:
             A worker has paused a queue (`queue_waits`), because RabbitMQ refuses to move a failed message out of it.
             Its messages are redelivered every 15 minutes, and become dead letters after a day.
 
-            Action: For `unroutable` or `missing`, run `holdfast topology apply`. For `refused`, remove the policy that
-            limits the target queue, and check that a relay drains it. For `forbidden`, import the broker users again.
-            For `unknown`, restore the cluster's quorum. If it waits for `the database`, read `failure_not_recorded` in
-            the log.
+            Action: Read the label `because`. For `unroutable` or `missing`, run `holdfast topology apply`. For
+            `refused`, remove the policy that limits the target queue, and check that a relay drains it. For
+            `forbidden`, import the broker users again. For `unknown`, restore the cluster's quorum. If `waits_for` is
+            `the database`, read `failure_not_recorded` in the log.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-queue-is-blocked'
 
       # A consumer normally reconnects within seconds. A queue with no consumer at all raises
@@ -181,8 +181,8 @@ groups:
             A message failed all its attempts. It has no effect until you replay it, which is always safe.
 
             Action: Fix the error in `holdfast quarantine list --kind dead_letter` or the log event `message_failed`,
-            and run `holdfast quarantine replay` with `--kind dead_letter`. Inform the shop before you discard one of
-            its events.
+            and run `holdfast quarantine replay` with the message's id, or with `--kind dead_letter` and its `--reason`.
+            Inform the shop before you discard one of its events.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#dead-letters'
 
       # Too many for a single bad message: the queue's handler is failing.
@@ -240,9 +240,9 @@ groups:
             Invalid or unauthenticated messages are arriving (`message_quarantined`). A real order among them is not
             booked.
 
-            Action: Read the reasons in `holdfast quarantine list --kind quarantine`. Fix the cause and run `holdfast
-            quarantine replay`, first with `--dry-run`. Discard the rest. If a sender denies the messages, review who
-            can publish to `holdfast.inbound`.
+            Action: Read the reasons in `holdfast quarantine list --kind quarantine`. Fix the cause, and run `holdfast
+            quarantine replay` with that `--reason`, first with `--dry-run`. Discard the rest. If a sender denies the
+            messages, review who can publish to `holdfast.inbound`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#quarantine-is-growing'
 
       - alert: HoldfastQuarantineFull
