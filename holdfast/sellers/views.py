@@ -186,8 +186,9 @@ def _describe_held(visit: Visit, balance: Document) -> Document:
     """
     Return what is held for paid, frozen and unpaid orders, before and after the commission.
 
-    The net amount is what the release would book: 54.00 of an order of 100.00 with a refund of 40.00, at a
-    commission of 10 %. A card refund or dispute counts once it is declared or deducted.
+    The net amount is what the release books, unless more is refunded or charged back first: 54.00 of an order
+    of 100.00 with a refund of 40.00, at a commission of 10 %. A card refund or dispute counts once it is
+    declared or deducted.
     """
     currency = balance["currency"]
     sales = sum_held_sales(visit.connection, visit.link.shop_id, visit.link.seller_id, currency)
