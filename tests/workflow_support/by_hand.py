@@ -35,7 +35,7 @@ class BankByHand(Bank):
     def in_folder(cls, engine, folder):
         (folder / "bank.toml").write_text(PROFILE)
         bank = cls(engine, read_profile(folder / "bank.toml"))
-        bank.forget_everything()
+        bank.empty_journal()
         bank.configure()
         return bank
 

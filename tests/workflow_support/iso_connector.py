@@ -204,10 +204,13 @@ class Connector:
             WHERE datname = current_database() AND objid = {AdvisoryLock.BANK_CONNECTOR:d} AND granted
         """) == [True]
 
-    def forget_everything(self) -> None:
-        """Simulate a database restore to before the connector's first day."""
-        # TRUNCATE would discard every plan that reads one of these tables.
+    def empty_journal(self) -> None:
+        """Remove an earlier test's rows. Unlike a restore, this keeps the sessions' plans."""
         self.execute(";".join(f"DELETE FROM connector.{table}" for table in TABLES.split(", ")))
+
+    def forget_everything(self) -> None:
+        """Simulate a database restore to before the connector's first day; the tables get new files."""
+        self.execute("TRUNCATE " + ", ".join(f"connector.{table}" for table in TABLES.split(", ")))
 
 
 class Bank(Connector):

@@ -97,7 +97,7 @@ def connector_by_hand(engine, folder):
     """Yield a connector with `bank.by_hand` that has recorded its mode, and has its folders in `folder`."""
     (folder / "bank.toml").write_text(PROFILE_BY_HAND)
     connector = Connector(engine, read_profile(folder / "bank.toml"))
-    connector.forget_everything()
+    connector.empty_journal()
     watch_journal(engine, connector.profile, connector.vault)
     try:
         yield connector

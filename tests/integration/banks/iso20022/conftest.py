@@ -14,7 +14,7 @@ from tests.workflow_support.sftp_server import Server
 def connector(engine, tmp_path):
     (tmp_path / "bank.toml").write_text(PROFILE)
     connector = Connector(engine, read_profile(tmp_path / "bank.toml"))
-    connector.forget_everything()
+    connector.empty_journal()
     yield connector
     connector.kept.close()
 
@@ -23,7 +23,7 @@ def connector(engine, tmp_path):
 def bank(engine, tmp_path):
     (tmp_path / "bank.toml").write_text(PROFILE)
     bank = Bank(engine, read_profile(tmp_path / "bank.toml"))
-    bank.forget_everything()
+    bank.empty_journal()
     bank.configure()
     yield bank
     bank.kept.close()

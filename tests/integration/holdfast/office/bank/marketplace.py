@@ -45,7 +45,7 @@ def open_connector(engine, folder):
     profile = PROFILE.replace(iso.OURS, f"DE{check_digits('DE', number)}{number}")
     (folder / "bank.toml").write_text(profile.replace('"Europe/Berlin"', '"UTC"\nholidays = []'))
     connector = Connector(engine, read_profile(folder / "bank.toml"))
-    connector.forget_everything()
+    connector.empty_journal()
     with engine.begin() as connection:
         claim_journal(connection, "haus")
         save_calendar(connection, "haus", connector.profile.statement_calendar)

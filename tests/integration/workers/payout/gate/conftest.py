@@ -9,7 +9,7 @@ from tests.workflow_support.iso_connector import PROFILE, Connector
 def market(harness, tmp_path):
     (tmp_path / "bank.toml").write_text(PROFILE)
     connector = Connector(harness.engine, read_profile(tmp_path / "bank.toml"))
-    connector.forget_everything()
+    connector.empty_journal()
     yield Market(harness, connector)
     connector.kept.close()
     # They would stop the next test's payouts.
