@@ -42,6 +42,9 @@ _OUTAGES: Final[tuple[type[BaseException], ...]] = (SQLAlchemyError, *CONNECTION
 _MISSED_AFTER: Final = timedelta(minutes=5)
 
 
+type _Wake = Callable[[ShopId | None], None]
+
+
 class _Named(msgspec.Struct):
     id: UUID
 
@@ -97,9 +100,9 @@ def check_for_missed(engine: Engine, shop_id: ShopId) -> bool:
 
 
 class Intake:
-    """Consumes the queue of every shop that has an endpoint. `wake` gets a shop with new deliveries."""
+    """Consumes the queue of every shop that has an endpoint. For `wake`, see `Sender.wake`."""
 
-    def __init__(self, engine: Engine, broker_url: str, wake: Callable[[ShopId], None]) -> None:
+    def __init__(self, engine: Engine, broker_url: str, wake: _Wake) -> None:
         self._engine = engine
         self._broker_url = broker_url
         self._wake = wake
@@ -131,7 +134,7 @@ class Intake:
 class _Consumer:
     """The subscriptions of one broker connection."""
 
-    def __init__(self, engine: Engine, connection: BrokerConnection, wake: Callable[[ShopId], None]) -> None:
+    def __init__(self, engine: Engine, connection: BrokerConnection, wake: _Wake) -> None:
         self._engine = engine
         self._connection = connection
         self._wake = wake
@@ -176,8 +179,10 @@ class _Consumer:
                 self._channel.basic_nack(tag, requeue=True)
 
     def _refresh(self) -> None:
-        """Follow changes of endpoints, and look at the queues whose turn it is."""
-        shops = poll(self._engine, store.find_endpoints).keys()
+        """Follow changes of endpoints, report deliveries that others queued, and look at queues in turn."""
+        shops, has_undelivered = poll(self._engine, store.find_shops)
+        if has_undelivered:
+            self._wake(None)
         for shop_id, tag in list(self._consumer_tags.items()):
             if shop_id not in shops or tag not in self._channel.consumer_tags:
                 self._unsubscribe(shop_id)

@@ -43,7 +43,12 @@ _RESOLVER_THREADS: Final = 256
 
 
 class Sender:
-    """One process's sender. `run` blocks; `wake` may be called from any thread."""
+    """
+    One process's sender. `run` blocks; `wake` may be called from any thread.
+
+    It polls only while an event is undelivered. The intake wakes it for a new one. During an outage of the
+    broker, its heartbeat finds those that commands queue.
+    """
 
     def __init__(
         self, engine: Engine, vault: Vault, stopping: threading.Event, *, is_production: bool
@@ -59,21 +64,21 @@ class Sender:
         self._database = ThreadPoolExecutor(_DATABASE_THREADS, "database")
         self._woken = asyncio.Event()
         self._heartbeat_at = 0.0
-        self._has_endpoints = True
+        self._is_polling = True
         self._tools = SenderTools(vault, self._advance, self._open_client, stopping.is_set)
         self._histories: defaultdict[ShopId, EndpointHistory] = defaultdict(EndpointHistory)
         self._shops: dict[ShopId, ShopSender] = {}
         self.problem: str | None = "not connected to the database yet"
 
-    def wake(self, shop_id: ShopId) -> None:
-        """Look for a shop's due deliveries now, instead of at the next poll."""
-        self._loop.call_soon_threadsafe(self._wake, shop_id)
+    def wake(self, shop_id: ShopId | None) -> None:
+        """Look for a shop's due deliveries now. Without a shop, only resume polling."""
+        if shop_id is not None or not self._is_polling:
+            self._loop.call_soon_threadsafe(self._wake, shop_id)
 
-    def _wake(self, shop_id: ShopId) -> None:
-        if shop_id in self._shops:
+    def _wake(self, shop_id: ShopId | None) -> None:
+        if shop_id is not None and shop_id in self._shops:
             self._shops[shop_id].wake()
         else:
-            self._has_endpoints = True
             self._woken.set()
 
     def run(self) -> None:
@@ -87,19 +92,21 @@ class Sender:
         # A thread of its own, so that busy shops cannot delay the heartbeat.
         with ThreadPoolExecutor(1, "heartbeat") as thread:
             while tasks or not self._stopping.is_set():
+                claim = partial(self._claim, list(tasks), is_woken=self._woken.is_set())
                 self._woken.clear()
-                for shop_id in await self._loop.run_in_executor(thread, self._claim, list(tasks)):
+                for shop_id in await self._loop.run_in_executor(thread, claim):
                     tasks[shop_id] = asyncio.create_task(self._serve(shop_id))
                     tasks[shop_id].add_done_callback(lambda _task: self._woken.set())
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._woken.wait(), _POLL_SECONDS)
                 tasks = {shop_id: task for shop_id, task in tasks.items() if not task.done()}
 
-    def _claim(self, busy: Collection[ShopId]) -> list[ShopId]:
+    def _claim(self, busy: Collection[ShopId], *, is_woken: bool = False) -> list[ShopId]:
         started_at = time.monotonic()
         is_heartbeat_due = started_at >= self._heartbeat_at
-        # Without an endpoint, nothing is due before the intake or the next heartbeat has found one.
-        if not (is_heartbeat_due or self._has_endpoints):
+        if is_woken:
+            self._is_polling = True
+        if not (is_heartbeat_due or self._is_polling):
             return []
         shops: list[ShopId] = []
         try:
@@ -107,11 +114,11 @@ class Sender:
             if is_heartbeat_due or poll(
                 self._engine, partial(store.has_claimable_shop, process_id=self._id, besides=busy)
             ):
-                with begin_with(self._engine, store.HAS_ENDPOINTS) as (connection, has_endpoints):
-                    self._has_endpoints = has_endpoints
+                with begin_with(self._engine, store.HAS_UNDELIVERED) as (connection, has_undelivered):
+                    self._is_polling = has_undelivered
                     if is_heartbeat_due:
                         store.report_alive(connection, self._id)
-                    if has_endpoints and not self._stopping.is_set():
+                    if has_undelivered and not self._stopping.is_set():
                         shops = store.claim_shops(connection, self._id, besides=busy)
         except SQLAlchemyError as error:
             if self._outage.record(cause_of(error)):

@@ -20,7 +20,11 @@ from ledger.ids import ShopId
 # A process that has not reported for this long counts as dead, and another takes over its shops. The upper
 # bound covers a clock that was set back.
 _IS_LIVE: Final = "abs(extract(epoch FROM statement_timestamp() - seen_at)) < 8"
-HAS_ENDPOINTS: Final = "SELECT EXISTS (SELECT FROM webhook_states)"
+# In the order of the index, so that no plan reads the table to find none.
+HAS_UNDELIVERED: Final = """
+    SELECT (SELECT true FROM webhook_deliveries WHERE ended_at IS NULL
+            ORDER BY shop_id, next_attempt_at LIMIT 1) IS NOT NULL
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +82,13 @@ def find_endpoints(connection: Connection) -> dict[ShopId, Endpoint]:
         text("SELECT shop_id, url, types, facts_only FROM webhook_endpoints ORDER BY shop_id")
     )
     return {row.shop_id: Endpoint(row.url, tuple(row.types), row.facts_only) for row in rows}
+
+
+def find_shops(connection: Connection) -> tuple[set[ShopId], bool]:
+    """Return the shops that have an endpoint, and whether any event is undelivered."""
+    query = text(f"SELECT ARRAY(SELECT shop_id FROM webhook_endpoints), ({HAS_UNDELIVERED})")
+    shop_ids, has_undelivered = connection.execute(query).one()
+    return set(shop_ids), has_undelivered
 
 
 def write_endpoint(connection: Connection, shop_id: ShopId, endpoint: Endpoint) -> None:
