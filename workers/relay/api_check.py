@@ -11,7 +11,7 @@ import structlog
 from sqlalchemy import Engine
 
 from infra.postgres.engine import read_now
-from infra.postgres.polling import poll
+from infra.postgres.polling import begin_with, poll
 from infra.settings import ADDRESS_PARAMETER
 from infra.tls import http_target
 from workers.escrow.interruptions.api_decisions import CHECK_TIMEOUT
@@ -101,7 +101,7 @@ class ApiWatch:
         started_at = poll(self._engine, read_now)
         problem = self._probe.find_problem()
         self._log_change(problem)
-        with self._engine.begin() as connection:
+        with begin_with(self._engine, "SELECT 1") as (connection, _):
             # A new server may be a restored one, whose lost period is not known before its first checkpoint.
             checkpoint = find_last_checkpoint(connection)
             if checkpoint is not None and not checkpoint.is_of_this_server:

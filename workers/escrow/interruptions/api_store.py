@@ -2,12 +2,11 @@
 
 from dataclasses import asdict
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
-from sqlalchemy import Connection, func, select, text, update
+from sqlalchemy import Connection, Row, func, select, text, update
 from sqlalchemy.dialects.postgresql import insert
 
-from infra.postgres.engine import read_now
 from infra.postgres.tables import api_check
 from workers.escrow.interruptions.api_decisions import (
     CHECK_EXPIRY,
@@ -22,6 +21,9 @@ from workers.escrow.interruptions.store import record_outage
 from workers.ordering.outage_store import LOST_UNTIL_SQL
 
 _IS_ON: Final = api_check.c.decided_until.is_not(None)
+_READ: Final = select(api_check)
+_LOCK: Final = _READ.with_for_update()
+_NOW_AND_LOST_UNTIL: Final = text(f"SELECT clock_timestamp(), ({LOST_UNTIL_SQL})")
 CHECK_STATUS_SQL: Final = f"""
     SELECT CASE WHEN decided_until IS NOT NULL THEN '{CheckStatus.ON}'
                 WHEN new_url_problem IS NOT NULL THEN '{CheckStatus.NEVER_PASSED}'
@@ -36,18 +38,19 @@ def record_check(
     connection: Connection, *, url: str, started_at: datetime, problem: str | None
 ) -> ApiVerdict | None:
     """Record a check that has just ended, and the outage that it shows; None if it does not count."""
-    connection.execute(insert(api_check).values(checked_at=started_at).on_conflict_do_nothing())
-    passed_urls = connection.execute(select(api_check.c.passed_urls).with_for_update()).scalar_one()
-    last = find_api_state(connection)
+    row = connection.execute(_LOCK).one_or_none()
+    if row is None:
+        connection.execute(insert(api_check).values(checked_at=started_at).on_conflict_do_nothing())
+        row = connection.execute(_LOCK).one()
+    passed_urls = row.passed_urls
+    last = _to_state(row)
     if problem is not None and not may_delay_releases(url, passed_urls, last):
         connection.execute(update(api_check).values(new_url_problem=problem, is_switched_off=False))
         return None
     if problem is None and url not in passed_urls:
         connection.execute(update(api_check).values(passed_urls=[*passed_urls, url]))
-    now = read_now(connection)
-    verdict = evaluate_check(
-        last, ApiCheck(min(started_at, now), now, problem), lost_until=connection.scalar(text(LOST_UNTIL_SQL))
-    )
+    now, lost_until = connection.execute(_NOW_AND_LOST_UNTIL).one()
+    verdict = evaluate_check(last, ApiCheck(min(started_at, now), now, problem), lost_until=lost_until)
     for outage in verdict.outages:
         record_outage(connection, outage.started_at, outage.ended_at)
     connection.execute(
@@ -76,10 +79,20 @@ def read_check_status(connection: Connection) -> tuple[CheckStatus, str | None]:
 
 def find_api_state(connection: Connection) -> ApiState | None:
     """Return what the checks have shown; None if no relay checks the API."""
-    c = api_check.c
-    query = select(c.checked_at, c.decided_until, c.outage_started_at, c.problem, c.passed_at).where(_IS_ON)
-    row = connection.execute(query).one_or_none()
-    return None if row is None else ApiState(**row._asdict())
+    row = connection.execute(_READ).one_or_none()
+    return None if row is None else _to_state(row)
+
+
+def _to_state(row: Row[Any]) -> ApiState | None:
+    if row.decided_until is None:
+        return None
+    return ApiState(
+        checked_at=row.checked_at,
+        decided_until=row.decided_until,
+        outage_started_at=row.outage_started_at,
+        problem=row.problem,
+        passed_at=row.passed_at,
+    )
 
 
 def end_abandoned_check(connection: Connection) -> bool:

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
-from sqlalchemy import text
+from sqlalchemy import event, text
 
 from infra.messaging.queue_progress import store_report
 from infra.postgres.engine import read_now
@@ -141,3 +141,12 @@ def test_failed_api_check_is_not_recorded_until_restored_database_has_a_checkpoi
         copies.relay(engine).compare_and_mark()
         watch.check()
         assert poll(engine, find_api_state).problem == "status 503"
+
+
+def test_api_check_runs_six_statements(fresh_engine):
+    watch = ApiWatch(fresh_engine, SimpleNamespace(check_url="api", find_problem=lambda: None))
+    watch.check()
+    statements = []
+    event.listen(fresh_engine, "before_cursor_execute", lambda _c, _cursor, sql, *_: statements.append(sql))
+    watch.check()
+    assert len(statements) == 6
