@@ -95,6 +95,25 @@ def test_messages_wait_during_a_database_outage_and_work_resumes(
     site.check_audit()
 
 
+def test_idle_workers_record_a_database_outage_and_then_take_orders(
+    faulty_site: FaultySite, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
+) -> None:
+    site = faulty_site.site
+    database = servers[0]
+    site.start()
+    site.wait_until_ready()
+    wait_until(lambda: site.value("SELECT count(*) FROM high_water_marks") > 1, what="it has checkpoints")
+    site.engine.dispose()
+    database.stop()
+    wait_until(lambda: bool(site.logged("work_suspended")), what="it noticed", log=site.read_log)
+    database.start()
+    database.wait_until_ready()
+    site.engine.dispose()
+    wait_until(lambda: bool(site.logged("outage_recorded")), what="it is recorded", log=site.read_log)
+    faulty_site.wait_until_held(faulty_site.orders(1))
+    faulty_site.assert_no_message_failed()
+
+
 def test_confirmed_messages_are_processed_after_a_broker_outage(
     faulty_site: FaultySite, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:

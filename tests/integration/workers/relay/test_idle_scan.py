@@ -2,7 +2,7 @@
 
 from sqlalchemy import event
 
-from tests.workflow_support.events import order_data, order_paid
+from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from workers.payment.orders import handlers as payment
 from workers.relay.reconciler import sweep
 
@@ -37,6 +37,19 @@ def test_first_scan_after_an_idle_one_finds_a_lost_command(harness, monkeypatch)
     harness.commands = []
     assert scan(harness)["unheld_payments"] == 1
     harness.run()
+
+
+def test_first_scan_after_an_idle_one_finds_a_lost_timer(harness):
+    shop = harness.a_shop()
+    order = order_data()
+    harness.send_orders(order_paid(shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    for _ in range(2):
+        assert not any(scan(harness).values())
+    harness.pass_protection(shop, order["order_id"])
+    assert scan(harness)["overdue_holds"]
+    harness.run()
+    assert not harness.value("SELECT count(*) FROM holds WHERE shop_id = :shop AND state = 'held'", shop=shop)
 
 
 def test_idle_scan_corrects_its_position_after_the_clock_was_set_back(harness):
