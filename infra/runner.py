@@ -10,19 +10,18 @@ import signal
 import threading
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 import structlog
 from sqlalchemy import Engine
-from sqlalchemy.exc import SQLAlchemyError
 
-from infra.observability.health import Check, serve_health
+from infra.observability.health import Check, Observer, serve_health
 from infra.observability.log_lines import write_exit_message
 from infra.observability.logs import configure_logs
 from infra.postgres.engine import create_database_engine
 from infra.postgres.polling import poll
-from infra.postgres.revisions import lasting_problem
+from infra.postgres.revisions import check_schema
 from infra.settings import Settings, SettingsError
 from infra.startup import WrongDeployment
 from infra.stop_signals import exiting_if_stopped, on_stop_signal
@@ -35,7 +34,6 @@ Loop = Callable[[threading.Event], None]
 # A hung worker holds up every release, and not every service manager probes `/livez`.
 HUNG_SECONDS = 30.0
 _WATCH_SECONDS = 0.5
-_EXCLUSION_SECONDS = 5.0
 # After a failed process has drained: a hung thread must not keep the interpreter from exiting.
 _EXIT_SECONDS = 10.0
 
@@ -50,6 +48,7 @@ class Runner:
         self.drain_seconds = 1.0
         self.failure: str | None = None
         self.exclusion: str | None = None
+        self._schema: Observer | None = None
         self._is_ready = False
         self._threads: list[threading.Thread] = []
         self._on_stop: Callable[[], object] = lambda: None
@@ -63,22 +62,27 @@ class Runner:
         """Return a pool that is closed at the end; nothing connects before it is used."""
         engine = create_database_engine(settings, application_name=f"holdfast-{self.name}")
         self.resources.callback(engine.dispose)
-        self.stop_if_excluded(engine)
+        self.watch_schema(engine)
         return engine
 
-    def stop_if_excluded(self, engine: Engine) -> None:
+    def watch_schema(self, engine: Engine) -> None:
         """Drain and exit with code 2 once the database is finalized by a newer release, or is too old."""
 
-        def watch() -> None:
-            while not self.stopping.wait(_EXCLUSION_SECONDS):
-                # Any other problem may pass, and exit code 2 would prevent a restart.
-                with suppress(SQLAlchemyError):
-                    self.exclusion = poll(engine, lasting_problem)
-                if self.exclusion is not None:
-                    self._stop()
+        def check() -> str | None:
+            found = poll(engine, check_schema)
+            # Any other problem may pass, and exit code 2 would prevent a restart.
+            if found.lasting_problem is not None:
+                self.exclusion = found.lasting_problem
+                self._stop()
+            return found.problem
 
         # Not one of `start`'s threads: the drain must not wait for a database that hangs.
-        threading.Thread(target=watch, name="exclusion", daemon=True).start()
+        self._schema = Observer("the database", check)
+        self._schema.start(self.stopping)
+
+    def schema_problem(self) -> str | None:
+        """Return the last result of `watch_schema`, for a readiness check. Never blocks."""
+        return None if self._schema is None else self._schema.problem
 
     def serve_health(
         self,

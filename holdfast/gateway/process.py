@@ -15,10 +15,7 @@ from starlette.types import ASGIApp
 
 from holdfast.gateway.connections import BoundedProtocol
 from holdfast.web_server import Listener, listening, serve_until_stopped
-from infra.observability.health import Observer
 from infra.postgres.engine import OVERFLOW_SESSIONS, create_database_engine, create_lookup_engine
-from infra.postgres.polling import poll
-from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.amqp import parse_broker_url
 from infra.rabbitmq.publisher import Publisher
 from infra.runner import Runner, run_process
@@ -69,15 +66,15 @@ def _serve(runner: Runner, configure: Callable[[Settings], Service]) -> None:
     service = configure(settings)
     runner.configure(settings)
     engine = open_engine(running, settings, name)
-    runner.stop_if_excluded(engine)
+    runner.watch_schema(engine)
     lookups = create_lookup_engine(settings, application_name=f"holdfast-{name}")
     running.callback(lookups.dispose)
     publisher = Publisher(str(settings.broker_url), name=f"holdfast-{name}")
     running.callback(publisher.close)
     publisher.connect()
-    database = Observer("the database", lambda: poll(engine, schema_problem))
-    database.start(stopping)
-    runner.serve_health(settings, live=overdue, ready=lambda: database.problem or _broker_problem(publisher))
+    runner.serve_health(
+        settings, live=overdue, ready=lambda: runner.schema_problem() or _broker_problem(publisher)
+    )
     await_deployment(engine, settings, process=name, has_key=False)
     _allow_open_files(BoundedProtocol.MAX_CONNECTIONS + _OTHER_FILES)
     app = service.create_app(

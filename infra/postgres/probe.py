@@ -7,13 +7,14 @@ from contextlib import contextmanager
 from sqlalchemy import Connection, Engine, text
 
 from infra.postgres.client_deadlines import PING_SECONDS, BoundedConnection
+from infra.postgres.clock import DatabaseClock
 from infra.postgres.connection_parameters import parameters_of
 from infra.postgres.polling import begin_with
 
 # Larger than a row and incompressible: the write needs new pages, as a unit of work does, so a full disk is
 # detected.
 _PROBE_BYTES = 16 * 1024
-_STATEMENT_MS = 3_000
+_BEGIN = "SELECT clock_timestamp(), set_config('statement_timeout', '3s', true)"
 _STANDBY_ATTRIBUTES = {"standby", "prefer-standby", "read-only"}
 
 
@@ -22,16 +23,21 @@ class ReadOnlyServer(Exception):
 
 
 @contextmanager
-def probe_writes(engine: Engine, *, needs_room: bool = True) -> Iterator[Connection]:
+def probe_writes(
+    engine: Engine, *, needs_room: bool = True, clock: DatabaseClock | None = None
+) -> Iterator[Connection]:
     """Check that the database accepts writes, by inserting an outbox row; yield, and then roll back.
 
     Without `needs_room` the row is small: it detects a read-only server, but not always a full disk.
+    `clock` gets a reading even if the write fails.
 
     Raises:
         SQLAlchemyError: it can't be written.
     """
-    time_limit = f"SELECT set_config('statement_timeout', '{_STATEMENT_MS}', true)"
-    with begin_with(engine, time_limit) as (connection, _):
+    began = 0.0 if clock is None else clock.begin_look()
+    with begin_with(engine, _BEGIN) as (connection, now):
+        if clock is not None:
+            clock.end_look(now, began)
         driver = connection.connection.driver_connection
         if isinstance(driver, BoundedConnection):
             # A probe must fail fast. The next use of the session sets its own deadline.

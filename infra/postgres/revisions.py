@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, text
+from sqlalchemy.exc import ProgrammingError
 
 from infra.postgres.namespace import connector_schema, schema_of
 from infra.settings import PUBLIC_SCHEMA
@@ -181,7 +182,10 @@ def schema_problem(connection: Connection) -> str | None:
     A newer schema is compatible as long as it has only expanded; rolling upgrades rely on that. A contract
     migration records the oldest code that it still supports.
     """
-    current, oldest_code = _read_revisions(connection)
+    return _describe_problem(connection, *_read_revisions(connection))
+
+
+def _describe_problem(connection: Connection, current: str, oldest_code: str | None) -> str | None:
     if current and schema_of(connection) != PUBLIC_SCHEMA and (renamed := misplaced_schema(connection)):
         return renamed
     known = [script.revision for script in _scripts()]
@@ -234,15 +238,21 @@ def exclusion_problem(connection: Connection) -> str | None:
     return _describe_exclusion(*_read_revisions(connection))
 
 
-def lasting_problem(connection: Connection) -> str | None:
-    """
-    Return `too_old_problem` or `exclusion_problem` in one statement, for a running process.
+class SchemaCheck(NamedTuple):
+    """The `schema_problem`, and the `too_old_problem` or `exclusion_problem`, which waiting never cures."""
 
-    Raises:
-        SQLAlchemyError: also if Holdfast's tables are missing.
-    """
-    current, oldest_code = connection.execute(_REVISIONS).one()
-    return _TOO_OLD if _is_too_old(oldest_code) else _describe_exclusion(current, oldest_code)
+    problem: str | None
+    lasting_problem: str | None
+
+
+def check_schema(connection: Connection) -> SchemaCheck:
+    """Check the schema of a running process, usually in one statement. It needs autocommit mode."""
+    try:
+        current, oldest_code = connection.execute(_REVISIONS).one()
+    except ProgrammingError:
+        return SchemaCheck(schema_problem(connection), None)
+    lasting_problem = _TOO_OLD if _is_too_old(oldest_code) else _describe_exclusion(current, oldest_code)
+    return SchemaCheck(_describe_problem(connection, current, oldest_code), lasting_problem)
 
 
 def _describe_exclusion(current: str, oldest_code: str | None) -> str | None:

@@ -8,6 +8,7 @@ from sqlalchemy import event, text
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra import runner
+from infra.observability import health
 from infra.postgres.deployment import ensure_day_length
 from infra.postgres.revisions import head_revision
 from infra.rabbitmq import declaring
@@ -46,13 +47,13 @@ def change(database_url):
 def test_schema_check_stops_a_process_only_once_a_newer_version_is_finalized(
     change, database_url, monkeypatch, problem
 ):
-    monkeypatch.setattr(runner, "_EXCLUSION_SECONDS", 0.01)
+    monkeypatch.setattr(health, "CHECK_EVERY_SECONDS", 0.01)
     process = runner.Runner("test")
     looks = threading.Semaphore(0)
     change(problem)
     with database_engine(database_url) as engine:
         event.listen(engine, "checkin", lambda *_: looks.release())
-        process.stop_if_excluded(engine)
+        process.watch_schema(engine)
         try:
             assert all(looks.acquire(timeout=30) for _ in range(3))
             assert not process.stopping.is_set()
@@ -63,16 +64,31 @@ def test_schema_check_stops_a_process_only_once_a_newer_version_is_finalized(
 
 
 def test_schema_check_stops_a_process_on_a_database_that_is_too_old(change, database_url, monkeypatch):
-    monkeypatch.setattr(runner, "_EXCLUSION_SECONDS", 0.01)
+    monkeypatch.setattr(health, "CHECK_EVERY_SECONDS", 0.01)
     process = runner.Runner("test")
     change("UPDATE deployment SET oldest_code = '0148'")
     with database_engine(database_url) as engine:
-        process.stop_if_excluded(engine)
+        process.watch_schema(engine)
         try:
             assert process.stopping.wait(30)
         finally:
             process.drain()
     assert "migrate --finalize" in process.exclusion
+
+
+def test_one_statement_checks_the_schema_for_exclusion_and_readiness(change, database_url):
+    process = runner.Runner("test")
+    statements = []
+    change("UPDATE alembic_version SET version_num = '0058'")
+    with database_engine(database_url) as engine:
+        event.listen(engine, "before_cursor_execute", lambda _c, _cursor, sql, *_: statements.append(sql))
+        process.watch_schema(engine)
+        try:
+            wait_until(lambda: "run `holdfast migrate`" in process.schema_problem(), what="it is unready")
+        finally:
+            process.drain()
+    # In a named schema, another statement looks for a renamed one.
+    assert len({sql for sql in statements if "pg_namespace" not in sql}) == 1
 
 
 @pytest.mark.release

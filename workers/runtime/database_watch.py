@@ -2,7 +2,7 @@
 
 import threading
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
 from sqlalchemy import Engine
 from sqlalchemy.exc import SQLAlchemyError
@@ -16,7 +16,6 @@ from infra.rabbitmq.availability import Availability
 from workers.runtime.failures import OUTAGES, classify_failure, describe_failure
 
 _ASK_SECONDS = 5.0
-_CLOCK_SECONDS = 5.0
 # The probe for a full disk writes 16 KiB of WAL, and a busy process finds out by its own transactions.
 _ROOM_SECONDS = 60.0
 # A check has a deadline of five seconds per step, and connecting has another five per host.
@@ -30,7 +29,7 @@ class DatabaseWatch:
     Tracks whether the database accepts writes, and suspends the process while it does not.
 
     Callers get the last result and never block. Only a watch that `probes_disk` finds a full disk before the
-    process has work that fails.
+    process has work that fails. Each check gives `clock` a reading, so skew shows while no messages arrive.
     """
 
     def __init__(
@@ -39,11 +38,13 @@ class DatabaseWatch:
         availability: Availability,
         stopping: threading.Event,
         *,
+        clock: DatabaseClock | None = None,
         probes_disk: bool = False,
     ) -> None:
         self._engine = engine
         self._availability = availability
         self._stopping = stopping
+        self._clock = clock
         self._problem: str | None = None
         self._outage = Outage("database")
         self._probes_disk = probes_disk
@@ -77,7 +78,7 @@ class DatabaseWatch:
         is_room_due = self._probes_disk and time.monotonic() >= self._ask_for_room_at
         needs_room = is_room_due or not self._availability.open
         try:
-            with probe_writes(self._engine, needs_room=needs_room) as connection:
+            with probe_writes(self._engine, needs_room=needs_room, clock=self._clock) as connection:
                 if needs_room:
                     self._ask_for_room_at = time.monotonic() + _ROOM_SECONDS
                 # The same address may lead to another cluster after a switchover.
@@ -98,15 +99,3 @@ def overdue() -> str | None:
     """Describe a statement that is hung far past its deadline; None if there is none."""
     seconds = most_overdue_seconds()
     return f"a statement has waited {seconds:.0f} s past its deadline" if seconds > OVERDUE_SECONDS else None
-
-
-def watch_clock(clock: DatabaseClock, stopping: threading.Event) -> threading.Thread:
-    """Read the database's clock every few seconds, even while no messages arrive."""
-
-    def watch() -> None:
-        while not stopping.is_set():
-            with suppress(SQLAlchemyError):
-                clock.look()
-            stopping.wait(_CLOCK_SECONDS)
-
-    return threading.Thread(target=watch, name="clock", daemon=True)

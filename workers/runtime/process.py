@@ -47,7 +47,7 @@ from schemas.reasons import QuarantineReason
 from workers.ordering.handlers import AWAITED_QUEUES, Deferral, leave_out_answered
 from workers.ordering.messages import earliest_arrivals, keep_deferred, keep_failed, keep_pending
 from workers.runtime.actors import BatchActor
-from workers.runtime.database_watch import DatabaseWatch, overdue, watch_clock
+from workers.runtime.database_watch import DatabaseWatch, overdue
 from workers.runtime.failures import classify_failure, describe_failure, wait_for_database
 from workers.runtime.log_context import command_ids, event_ids
 from workers.runtime.readiness import watch_readiness
@@ -211,14 +211,15 @@ def run_worker(
         engine = process.engine
         broker = process.broker
         declare(process)
-        watch = DatabaseWatch(engine, broker.availability, broker.stopping, probes_disk=probes_disk)
+        watch = DatabaseWatch(
+            engine, broker.availability, broker.stopping, clock=process.clock, probes_disk=probes_disk
+        )
         live = partial(_liveness_problem, broker)
         if settings.metrics_port:
-            runner.serve_health(settings, live=live, ready=_readiness(process, watch))
+            runner.serve_health(settings, live=live, ready=_readiness(runner, process, watch))
         await_deployment(engine, settings, process=name)
         threads = [*process.beside, *(loops(process, broker.stopping) if loops else [])]
         threads.append(threading.Thread(target=watch.run, name="database-watch", daemon=True))
-        threads.append(watch_clock(process.clock, broker.stopping))
         for thread in threads:
             thread.start()
         runner.start("ready", partial(_announce_ready, runner, process))
@@ -259,10 +260,16 @@ def _liveness_problem(broker: HoldfastBroker) -> str | None:
     return broker.fatal_error or broker.stalled or overdue()
 
 
-def _readiness(process: WorkerProcess, watch: DatabaseWatch) -> Check:
+def _readiness(runner: Runner, process: WorkerProcess, watch: DatabaseWatch) -> Check:
     broker = process.broker
     looked_at = watch_readiness(process.engine, process.vault, process.publisher, broker, broker.stopping)
-    return lambda: looked_at() or watch.problem or process.clock.problem or first_problem(process.needs)
+    return lambda: (
+        looked_at()
+        or runner.schema_problem()
+        or watch.problem
+        or process.clock.problem
+        or first_problem(process.needs)
+    )
 
 
 def await_deployment(

@@ -10,7 +10,6 @@ from infra.crypto.encryption import Vault
 from infra.keys.own import encryption_key_problem
 from infra.observability.health import Check, Observer, first_problem
 from infra.postgres.polling import poll
-from infra.postgres.revisions import schema_problem
 from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.exchange_names import EVENTS_EXCHANGE
 from infra.rabbitmq.messages import Outgoing, PublishOutcome
@@ -61,7 +60,7 @@ def database_problem(engine: Engine, vault: Vault) -> str | None:
 
 
 def _find_problem(connection: Connection, vault: Vault) -> str | None:
-    problem = schema_problem(connection) or encryption_key_problem(connection, vault)
+    problem = encryption_key_problem(connection, vault)
     if problem is not None:
         return problem
     state = connection.execute(_STATE, {"most": COMMIT_SECONDS}).one()

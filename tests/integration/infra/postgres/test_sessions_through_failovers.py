@@ -17,6 +17,7 @@ from sqlalchemy.exc import DBAPIError, OperationalError
 from holdfast.doctor.writes import try_writes
 from infra.postgres import client_deadlines
 from infra.postgres.client_deadlines import ServerSilent, most_overdue_seconds
+from infra.postgres.clock import DatabaseClock
 from infra.postgres.engine import create_database_engine, lift_time_outs
 from infra.postgres.migrate import migrate
 from infra.postgres.probe import ReadOnlyServer, must_be_the_primary
@@ -175,6 +176,13 @@ def test_idle_process_detects_a_read_only_server(pair: PostgresPair, monkeypatch
         finally:
             stopping.set()
             thread.join()
+
+
+def test_check_for_writes_reads_the_clock_even_if_it_fails(pair: PostgresPair) -> None:
+    with an_engine(pair) as engine, pair.read_only():
+        clock = DatabaseClock(engine, max_offset_seconds=30, machine_time=lambda: 0.0)
+        assert DatabaseWatch(engine, Availability(), threading.Event(), clock=clock)._ask() is not None
+    assert "behind the database's" in str(clock.problem)
 
 
 def test_doctor_tries_a_write_and_rolls_it_back(pair: PostgresPair) -> None:
