@@ -127,6 +127,7 @@ def honcho(folder):
         process.wait()
 
 
+@pytest.mark.release
 def test_two_copies_of_each_pool_work_off_the_backlog_in_the_gauge(installation, shop, tmp_path):
     shop.publish(shop.message(*(shop.event("order.paid", order_data()) for _ in range(30)), batch=True))
     shop.publish(shop.message(*(a_withdrawal(shop) for _ in range(12)), batch=True))

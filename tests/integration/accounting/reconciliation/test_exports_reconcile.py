@@ -119,6 +119,7 @@ def test_filled_gap_adds_a_record_for_the_later_day_and_rewrites_none(account):
     assert account.reconcile(23).exit_code == 0
 
 
+@pytest.mark.matrix(keep=1)
 def test_exports_that_are_read_again_after_a_restore_book_nothing_twice(account):
     account.add((7, 7), (7, 9), (21, 23), (7, 23))
     before = reconciled(account.cli, account.number, "--day", f"{december(23)}")

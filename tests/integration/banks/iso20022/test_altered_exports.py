@@ -91,6 +91,7 @@ def test_altered_statement_that_was_approved_early_is_refused_even_when_retried(
     assert "export only the days" in refusal
 
 
+@pytest.mark.matrix(keep=8)
 @pytest.mark.parametrize("form", ["camt.053", "mt940"])
 @pytest.mark.parametrize("days", [(7, 10), (7, 14), (9, 14), (10, 10), (10, 14), (1, 10)])
 @pytest.mark.parametrize("is_moved", [False, True], ids=["another text", "another day"])
@@ -106,6 +107,7 @@ def test_entry_that_is_altered_in_an_overlapping_export_is_booked_once(bank, add
     assert bank.amounts().count(10_000) == 1
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize(
     ("form", "history"), [("camt.053", with_bank_ids(HISTORY)), ("mt940", HISTORY)], ids=["camt", "MT940"]
 )

@@ -21,6 +21,7 @@ from tests.integration.banks.iso20022.exported_ranges import (
 from tests.workflow_support.exports import FORMATS, Booking, export
 
 
+@pytest.mark.matrix(keep=6)
 @pytest.mark.parametrize("form", FORMATS)
 @pytest.mark.parametrize("case", RANGES)
 def test_exports_in_any_order_book_each_entry_once_without_statement_gaps(bank, form, case):
@@ -106,6 +107,7 @@ def test_gap_between_adjacent_days_asks_to_export_both_days(bank):
     assert breaks(bank) == []
 
 
+@pytest.mark.matrix(keep=6)
 @pytest.mark.parametrize("form", FORMATS)
 @pytest.mark.parametrize("case", RANGES)
 def test_exports_give_the_same_events_after_a_restore(bank, form, case):

@@ -31,7 +31,7 @@ def bank(engine, tmp_path):
     bank.kept.close()
 
 
-@pytest.mark.matrix(keep=12)
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("seed", range(150))
 def test_each_true_entry_is_booked_once_however_the_bank_exports_it(bank, harness, seed):
     random = Random(seed)  # noqa: S311 - repeatable test data

@@ -30,6 +30,7 @@ def add(cli, platform, tmp_path, monkeypatch):
     return add
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("seller_is", ["not enrolled", "without accounts", "erased"])
 def test_closing_shops_seller_is_paid_to_an_account_that_operators_add(
     cli, harness, platform, add, seller_is

@@ -200,6 +200,7 @@ def test_hold_waits_although_its_postponement_is_rejected(harness, clock):
     assert_released_after_a_period(harness, clock, shop)
 
 
+@pytest.mark.matrix(keep=14)
 @pytest.mark.parametrize("release_undelivered", [False, True])
 @pytest.mark.parametrize(("delivered_on", "funded_on"), [*permutations((0, 2, 8, 31, 32), 2), (30, 30)])
 def test_period_starts_at_the_later_of_delivery_and_funding(

@@ -664,6 +664,7 @@ def test_audit_finds_tampering_with_settlement_card_movement_or_payment_rows(har
         assert connection.execute(text(f"SELECT EXISTS ({' UNION ALL '.join(queries)})")).scalar_one()
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     ("change", "fault"),
     [

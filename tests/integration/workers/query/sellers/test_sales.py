@@ -275,6 +275,7 @@ def test_refund_that_replaces_a_chargeback_is_corrected_in_its_own_period(cards)
     assert periods.close() == {"refunds": 30_00, "clawbacks": -30_00}
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("naming", ["shares", "assignment"])
 def test_each_seller_of_a_cart_has_their_own_refund_or_chargeback_in_any_order(cards, naming):
     def name(order, case_id, state, shares):

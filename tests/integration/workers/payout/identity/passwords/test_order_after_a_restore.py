@@ -137,6 +137,7 @@ def restore_after_which_the_shop_resends_both(harness, lost, newer):
     replay(harness, lost, newer, lost)
 
 
+@pytest.mark.matrix(keep=9)
 @pytest.mark.parametrize(
     "restore",
     [
