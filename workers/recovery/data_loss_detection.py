@@ -18,7 +18,7 @@ from sqlalchemy.exc import SQLAlchemyError
 from infra.messaging.queue_progress import find_processed_until
 from infra.observability.metrics import DATA_LOSSES
 from infra.postgres.engine import read_now
-from infra.postgres.polling import poll
+from infra.postgres.polling import begin_with, poll
 from infra.rabbitmq.mark_stream import MarkLog, MarksUnavailable
 from infra.rabbitmq.topology import RETAINED_QUEUES
 from workers.escrow.interruptions.store import restore_lost
@@ -101,7 +101,7 @@ class HighWater:
             with self._engine.begin() as connection:
                 notice_lasting_outage(connection, interval=self._interval)
             return
-        with self._engine.begin() as connection:
+        with begin_with(self._engine, "SELECT 1") as (connection, _):
             if not try_mark_lock(connection):
                 # Another relay holds the lock and checks the same marks.
                 return

@@ -199,9 +199,12 @@ def write_mark(
     connection: Connection, server: Server, identity: Identity, gap: Gap | None = None
 ) -> HighWaterMark:
     """Store the database's current position as a high-water mark; delete marks long expired at the broker."""
+    lsn = "NULL" if identity.timeline is None else "pg_current_wal_insert_lsn()"
     row = connection.execute(
         text(f"""
-            SELECT clock_timestamp() AS at,
+            WITH expired AS (
+                DELETE FROM high_water_marks WHERE at < statement_timestamp() - interval '{_KEEP_SECONDS} s')
+            SELECT clock_timestamp() AS at, CAST({lsn} AS text) AS lsn,
                    coalesce((SELECT max(outbox_id) FROM outbox), 0) AS outbox_id,
                    -- Skip answers to queries. They are deleted after a while, which would look like data
                    -- loss.
@@ -213,9 +216,6 @@ def write_mark(
             LEFT JOIN (SELECT link_id, hash FROM chain_links ORDER BY link_id DESC LIMIT 1) AS link ON true
         """)
     ).one()
-    lsn = None
-    if identity.timeline is not None:
-        lsn = connection.execute(text("SELECT CAST(pg_current_wal_insert_lsn() AS text)")).scalar_one()
     mark = HighWaterMark(
         mark_id=uuid4(),
         at=row.at,
@@ -223,7 +223,7 @@ def write_mark(
         database_oid=server.database_oid,
         system_identifier=identity.system_identifier,
         timeline=identity.timeline,
-        lsn=lsn,
+        lsn=row.lsn,
         outbox_id=row.outbox_id,
         event_id=row.event_id,
         link_id=row.link_id,
@@ -231,10 +231,6 @@ def write_mark(
         actions=_find_actions(connection),
         gap=gap,
         interruptions=find_in_force(connection, limit=_INTERRUPTIONS_AT_MOST),
-    )
-    connection.execute(
-        text("DELETE FROM high_water_marks WHERE at < :now - make_interval(secs => :keep)"),
-        {"now": row.at, "keep": _KEEP_SECONDS},
     )
     _insert(connection, [mark], forgotten_id=None, processed_until=find_all_processed_until(connection))
     return mark

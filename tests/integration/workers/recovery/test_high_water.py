@@ -8,7 +8,7 @@ from uuid import UUID
 import pytest
 import structlog
 from msgspec import structs
-from sqlalchemy import Engine, text
+from sqlalchemy import Engine, event, text
 
 from accounting.actions.store import Action, record_actions
 from infra.messaging.queue_progress import NEVER, store_report
@@ -59,6 +59,29 @@ def test_no_data_loss_is_reported_for_a_complete_database(copies: Copies) -> Non
             relay.compare_and_mark()
             assert not is_stopped(engine)
         assert losses(engine) == []
+
+
+def test_idle_checkpoint_runs_eleven_statements(copies: Copies) -> None:
+    statements = []
+    with copies.engine(copies.names[0]) as engine:
+        relay = copies.relay(engine)
+        for _ in range(2):
+            relay.compare_and_mark()
+        event.listen(engine, "before_cursor_execute", lambda _c, _cursor, sql, *_: statements.append(sql))
+        relay.compare_and_mark()
+    assert len(statements) == 11
+
+
+def test_checkpoint_deletes_those_that_have_expired(copies: Copies) -> None:
+    with copies.engine(copies.names[0]) as engine:
+        relay = copies.relay(engine)
+        relay.compare_and_mark()
+        with engine.begin() as connection:
+            connection.execute(text("UPDATE high_water_marks SET at = at - interval '61 minutes'"))
+        relay.compare_and_mark()
+        relay.compare_and_mark()
+        with engine.connect() as connection:
+            assert connection.scalar(text("SELECT count(*) FROM high_water_marks")) == 2
 
 
 @pytest.mark.parametrize("relay_survives", [True, False])
