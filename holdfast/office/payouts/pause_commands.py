@@ -134,14 +134,9 @@ class ResumePayouts(EndsStop):
             self.stop.subject,
             counts | ({"leaving": "; ".join(leaving)} if leaving else {}),
         )
-        submitted = sum(counts.values())
         return Result(
-            {"shop": self.shop, "was_paused": True, "submitted": submitted},
-            [
-                f"payouts of {whose} are resumed: {submitted} go to the bank now",
-                *(f"leaving: {line}" for line in leaving),
-                *remaining,
-            ],
+            {"shop": self.shop, "was_paused": True, "submitted": sum(counts.values())},
+            [f"payouts of {whose} are resumed", *(f"leaving: {line}" for line in leaving), *remaining],
         )
 
 

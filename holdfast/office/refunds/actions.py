@@ -23,8 +23,9 @@ def _describe_decision(_subject: str, details: Details) -> Details:
 
     refund_minor = sum(details["parts"].values())
     refund = f"Refund {money(refund_minor, currency) if refund_minor else 'nothing'} to the buyer"
+    kept = "; ".join(listed(details.get("kept", {}), " keeps "))
     described = {
-        "outcome": "; ".join([refund, *listed(details.get("kept", {}), " keeps ")]),
+        "outcome": f"{refund}; {kept}, before commission" if kept else refund,
         "order": details.get("order"),
         "taken_from": ", ".join(listed(details["parts"], ": ")),
         "commission_returned": ", ".join(listed(details.get("named_fees", {}), ": ")),

@@ -389,7 +389,7 @@ class ImportPayout(_ImportTransfer):
         Approval.TWO_ABOVE_LIMIT,
         "an import",
         uses=Resource.DATABASE | Resource.VAULT,
-        remark="with `--transfer`, also if the bank cannot compare accounts",
+        remark="; with `--transfer`, also if the bank cannot compare accounts",
     )
     example = "--shop acme --withdrawal w-1 --seller s-1 --why 'ticket 4711'"
     button = "import the payout"

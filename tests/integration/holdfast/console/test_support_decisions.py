@@ -228,7 +228,7 @@ def test_released_money_is_refunded_within_the_refund_period(office, propose, ap
     shop, order = card_order(office, refund_days=14)
     shop.release(order)
     proposal = propose(shop, order, s_1="20.00")
-    assert "s-1 keeps 40.00 EUR; s-2 keeps 40.00 EUR" in text_of(proposal)
+    assert "s-1 keeps 40.00 EUR; s-2 keeps 40.00 EUR, before commission" in text_of(proposal)
     approve(proposal)
     assert [shop.has(seller) for seller in CART] == [40_00, 40_00]
 
