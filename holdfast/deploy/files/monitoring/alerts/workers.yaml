@@ -365,10 +365,10 @@ groups:
         annotations:
           summary: 'Work has waited {{ $value | humanizeDuration }} for the {{ $labels.pool }} pool'
           description: >-
-            For ten minutes, the pool's oldest work has been over a minute old.
+            For ten minutes, the pool's oldest work has been over a minute old. It is late, and not lost.
 
             Action: `holdfast doctor` names the work. If the pool is busy, add processes (docs/operate/scaling.md). If
-            it is idle, read its logs and look for dead letters.
+            it is idle, read its logs, and run `holdfast quarantine list --kind dead_letter`.
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-pool-is-behind'
 
       # A batch of hundreds takes milliseconds; SQL statements time out after 30 seconds.
