@@ -38,6 +38,8 @@ _README_TERMS = ("--fee-bps", "250")
 # The audit compares a credit with a shop's prefix only if that was registered a minute earlier.
 _PREFIX_SECONDS = 60
 _STOP_SECONDS, _POLL_SECONDS = 60, 0.1
+# Each round is a whole audit, whose CPU time varies little.
+_MOST_ROUNDS = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,7 @@ def audit_steps(*, orders: int, rounds: int) -> Iterator[tuple[str, Callable[[],
         return {"CPU an order, ms": cost.cpu_seconds / cost.orders * 1000, "rows read": cost.rows_read}
 
     with _traded(orders) as holdfast:
-        for _ in range(rounds):
+        for _ in range(min(rounds, _MOST_ROUNDS)):
             yield f"{orders:,} orders", partial(audit, holdfast)
 
 

@@ -33,13 +33,17 @@ from infra.settings import Settings
 from ledger.postings import ACCOUNTS_OF, PostingKind
 
 REPEATS: Final = 9
+_REPEATS_IN_A_ROUND: Final = 2
+_MOST_ROUNDS: Final = 4
 _HISTORY_DAYS: Final = 1_095
 _RECORD: Final = "00000000-0000-0000-0000-000000000001"
 
 # Order n of {orders} arrived evenly within {days} days and is held for five. There are 10 shops, a seller for
 # every 100 orders and a withdrawal for every 20. One order in 200 is unpaid, and its credit is in suspense.
+# {account} is the number of the operating account, or null.
 _SEED: Final = """
 SET synchronous_commit = off;
+SET timezone = 'UTC';
 INSERT INTO shops SELECT 'shop-' || n, 'active', 5, 'confirmed', 0 FROM generate_series(0, 9) AS n;
 INSERT INTO banks VALUES ('bank');
 CREATE TEMPORARY TABLE seed AS
@@ -62,9 +66,11 @@ INSERT INTO payments (payment_id, shop_id, order_id, event_id, content_hash, sta
            CASE WHEN is_paid THEN at END
     FROM seed;
 INSERT INTO bank_credits (credit_id, bank_id, statement_line, content_hash, bank_reference, amount_minor,
-                          currency, booked_at, received_at, payment_id, matched_at)
+                          currency, booked_at, received_at, payment_id, matched_at, account, cash_account,
+                          statement_id)
     SELECT credit_id, 'bank', 'L-' || n, '', CASE WHEN is_paid THEN 'REF-' ELSE 'RF-' END || n, amount, 'EUR',
-           at, at, CASE WHEN is_paid THEN payment_id END, CASE WHEN is_paid THEN at END
+           at, at, CASE WHEN is_paid THEN payment_id END, CASE WHEN is_paid THEN at END, {account},
+           'bank/' || {account}, {account} || CAST(at AS date)
     FROM seed;
 INSERT INTO holds (hold_id, payment_id, shop_id, order_id, seller_id, amount_minor, fee_bps, currency, state,
                    protection_days, day_seconds, held_at, release_at, released_at, funding)
@@ -81,12 +87,16 @@ INSERT INTO withdrawals (payout_id, shop_id, withdrawal_id, event_id, content_ha
 INSERT INTO transfers (payout_id, end_to_end_id, state, created_at, settled_at, touched_at)
     SELECT payout_id, 'T' || n, 'settled', at, at, at FROM paid_out;
 INSERT INTO bank_debits (debit_id, bank_id, statement_line, content_hash, bank_reference, amount_minor,
-                         currency, reason, booked_at, received_at, end_to_end_id, kind, booked_as)
+                         currency, reason, booked_at, received_at, end_to_end_id, kind, booked_as, account,
+                         cash_account, statement_id)
     SELECT debit_id, 'bank', 'D-' || n, '', '', amount, 'EUR', '', at + interval '120 hours',
-           at + interval '120 hours', 'T' || n, 'transfer', 'transfer'
+           at + interval '120 hours', 'T' || n, 'transfer', 'transfer', {account}, 'bank/' || {account},
+           {account} || CAST(at + interval '120 hours' AS date)
     FROM paid_out;
 INSERT INTO postings
-    SELECT {posting_id}, kind, cause_id, shop, seller, 'EUR', debit, credit, amount, at FROM (
+    SELECT {posting_id}, kind, cause_id, shop, seller, 'EUR', debit, credit, amount, at, pg_current_xact_id(),
+           CASE WHEN 'bank_cash' IN (debit, credit) THEN 'bank/' || {account} END
+    FROM (
         SELECT 'payment_received' AS kind, payment_id AS cause_id, shop, '' AS seller, amount, at FROM seed
         UNION ALL SELECT 'payment_funded', credit_id, shop, '', amount, at FROM seed WHERE is_paid
         UNION ALL SELECT 'credit_suspended', credit_id, '_house', '', amount, at FROM seed WHERE NOT is_paid
@@ -114,6 +124,22 @@ INSERT INTO recorded_messages (record_id, kind, queue, exchange, routing_key, he
     SELECT CAST(lpad(to_hex(n), 32, '0') AS uuid), 'quarantine', 'payment.intake', '', '', '{{}}', 'x',
            int4send(n), 'bad_signature', ''
     FROM seed WHERE n % 100 = 1;
+"""
+_ACCOUNT: Final = "'CLIENTS'"
+# Each past day's statement has arrived and been recorded at 06:00 on the next. No report reads their amounts.
+_BANK_DAYS: Final = f"""
+INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban, added_at)
+    SELECT 'bank', {_ACCOUNT}, {_ACCOUNT}, 'EUR', 'clients', false, min(at) FROM seed;
+INSERT INTO bank_statements
+    SELECT 'bank', {_ACCOUNT}, {_ACCOUNT} || day, '', {_ACCOUNT}, NULL, day, day, 'EUR', 0, 0, 0, 0, count(*),
+           day + interval '30 hours', day + interval '30 hours'
+    FROM seed, CAST(at AS date) AS day WHERE day + interval '30 hours' < now() GROUP BY day ORDER BY day;
+INSERT INTO day_records (record_id, kind, subject, currency, day, number, statements, verdict,
+                         difference_minor, paused_payouts, content, recorded_at, carried)
+    SELECT gen_random_uuid(), 'reconciliation', 'bank/' || account_key, 'EUR', last_day, 1, 1, 'ok', 0, false,
+           json_build_object(), closed_at, json_build_object(
+               'since', CAST(last_day + 1 AS timestamptz), 'postings', json '[]', 'lines', json '[]')
+    FROM bank_statements;
 """
 
 
@@ -163,26 +189,37 @@ def measure_pages(*, orders: int) -> list[PageTime]:
 
 
 def month_steps(*, orders: int, rounds: int) -> Iterator[tuple[str, Callable[[], Figures]]]:
-    """Yield a step for each round and size of history, which loads this month and the oldest whole one."""
+    """Yield a step for each round and size of history, which loads reports of three ages."""
     for part in (10, 1):
         days = _HISTORY_DAYS // part
-        today = datetime.now(UTC)
-        months = {"this month": today, "an old month": today - timedelta(days=days - 31)}
-        with _seeded_console(orders // part, days) as client:
-            for _ in range(rounds):
-                yield f"{orders // part:,} orders in {days:,} days", partial(_time_months, client, months)
+        today = datetime.now(UTC).date()
+        last_month = today.replace(day=1) - timedelta(days=1)
+        trial_balance = "/reports/trial-balance.csv?cash=bank-day&chargebacks=net"
+        # A balance is summed from the nearer end of the history, so its middle costs the most.
+        periods = {
+            "last month": last_month,
+            "the middle month": today - timedelta(days=days // 2),
+            "the first month": today - timedelta(days=days - 31),
+        }
+        reports = {}
+        for name, day in periods.items():
+            reports[name] = f"/reports/month?month={day:%Y-%m}"
+            reports[f"a trial balance in {name}"] = f"{trial_balance}&to={day}"
+        with _seeded_console(orders // part, days, has_account=True) as client:
+            for _ in range(min(rounds, _MOST_ROUNDS)):
+                yield f"{orders // part:,} orders in {days:,} days", partial(_time_reports, client, reports)
 
 
-def _time_months(client: httpx.Client, months: dict[str, datetime]) -> Figures:
+def _time_reports(client: httpx.Client, reports: dict[str, str]) -> Figures:
     return {
-        f"{name}, ms": _time(client, name, f"/reports/month?month={day:%Y-%m}").median_ms
-        for name, day in months.items()
+        f"{name}, ms": _time(client, name, path, repeats=_REPEATS_IN_A_ROUND).median_ms
+        for name, path in reports.items()
     }
 
 
-def _time(client: httpx.Client, page: str, path: str) -> PageTime:
+def _time(client: httpx.Client, page: str, path: str, *, repeats: int = REPEATS) -> PageTime:
     times = []
-    for _ in range(1 + REPEATS):
+    for _ in range(1 + repeats):
         began = time.perf_counter()
         response = client.get(path, follow_redirects=True)
         times.append((time.perf_counter() - began) * 1_000)
@@ -195,7 +232,9 @@ def _time(client: httpx.Client, page: str, path: str) -> PageTime:
 
 
 @contextmanager
-def seeded_database(orders: int, days: int = 30) -> Iterator[tuple[Services, Settings]]:
+def seeded_database(
+    orders: int, days: int = 30, *, has_account: bool = False
+) -> Iterator[tuple[Services, Settings]]:
     """Start PostgreSQL, and fill it with orders; yield it with the owner's settings."""
     services = services_in(FOLDER, broker=False)
     with ExitStack() as stack:
@@ -212,14 +251,14 @@ def seeded_database(orders: int, days: int = 30) -> Iterator[tuple[Services, Set
             if main(["migrate"]):
                 raise MeasurementFailed("the database could not be migrated")
             settings = load_console_settings()
-        _seed(owner_url, orders, days)
+        _seed(owner_url, orders, days, has_account=has_account)
         yield services, settings
 
 
 @contextmanager
-def _seeded_console(orders: int, days: int = 30) -> Iterator[httpx.Client]:
+def _seeded_console(orders: int, days: int = 30, *, has_account: bool = False) -> Iterator[httpx.Client]:
     with ExitStack() as stack:
-        services, settings = stack.enter_context(seeded_database(orders, days))
+        services, settings = stack.enter_context(seeded_database(orders, days, has_account=has_account))
         owner_url, password = services.postgres.url("postgres"), secrets.token_hex()
         services.postgres.ensure_login("ada", password, member_of="holdfast_operator")
         register_operators(owner_url, [("ada", services.postgres.url_of("ada", password, "postgres"))])
@@ -230,17 +269,24 @@ def _seeded_console(orders: int, days: int = 30) -> Iterator[httpx.Client]:
         yield client
 
 
-def _seed(owner_url: str, orders: int, days: int) -> None:
+def _seed(owner_url: str, orders: int, days: int, *, has_account: bool) -> None:
     accounts = ", ".join(
         f"('{kind}', '{ACCOUNTS_OF[kind][0]}', '{ACCOUNTS_OF[kind][1]}')" for kind in PostingKind
     )
     # A multiple of the number of shops, so that each seller belongs to one.
     sellers = max(1, orders // 1_000) * 10
-    posting_id = derived_id("kind", "cause_id")
+    seed = _SEED.format(
+        orders=orders,
+        days=days,
+        sellers=sellers,
+        accounts=accounts,
+        posting_id=derived_id("kind", "cause_id"),
+        account=_ACCOUNT if has_account else "CAST(NULL AS text)",
+    )
     with psycopg.connect(owner_url, autocommit=True) as connection:
-        connection.execute(
-            _SEED.format(orders=orders, days=days, sellers=sellers, accounts=accounts, posting_id=posting_id)
-        )
+        connection.execute(seed)
+        if has_account:
+            connection.execute(_BANK_DAYS)
         engine = create_engine(owner_url.replace("postgresql:", "postgresql+psycopg:", 1))
         # The sums by day take a large transaction in a round of its own.
         for _ in range(2):
