@@ -4390,6 +4390,8 @@ CREATE INDEX bank_credits_comparable_idx ON public.bank_credits USING btree (tra
 
 CREATE INDEX bank_credits_confirming_idx ON public.bank_credits USING btree (end_to_end_id) WHERE (booked_as = ANY (ARRAY['transfer'::text, 'transfer_return'::text]));
 
+CREATE INDEX bank_credits_delayed_idx ON public.bank_credits USING btree (credit_id) WHERE (abs((((received_at AT TIME ZONE 'UTC'::text))::date - ((booked_at AT TIME ZONE 'UTC'::text))::date)) >= 40);
+
 CREATE INDEX bank_credits_freed_idx ON public.bank_credits USING btree (credit_id) WHERE (freed_from <> '{}'::uuid[]);
 
 CREATE INDEX bank_credits_lying_idx ON public.bank_credits USING btree (received_at) WHERE ((payment_id IS NULL) AND (taken_back_at IS NULL) AND (booked_as IS NULL));
@@ -4420,6 +4422,8 @@ CREATE INDEX bank_debits_confirming_idx ON public.bank_debits USING btree (end_t
 
 CREATE INDEX bank_debits_credit_id_idx ON public.bank_debits USING btree (credit_id) WHERE (credit_id IS NOT NULL);
 
+CREATE INDEX bank_debits_delayed_idx ON public.bank_debits USING btree (debit_id) WHERE (abs((((received_at AT TIME ZONE 'UTC'::text))::date - ((booked_at AT TIME ZONE 'UTC'::text))::date)) >= 40);
+
 CREATE INDEX bank_debits_lying_idx ON public.bank_debits USING btree (received_at) WHERE ((credit_id IS NULL) AND (booked_as IS NULL));
 
 CREATE INDEX bank_debits_open_idx ON public.bank_debits USING btree (bank_reference) WHERE (credit_id IS NULL);
@@ -4439,6 +4443,8 @@ CREATE INDEX bank_debits_takes_back_idx ON public.bank_debits USING btree (takes
 CREATE INDEX bank_debits_xact_idx ON public.bank_debits USING btree (xact);
 
 CREATE INDEX bank_statements_by_day_idx ON public.bank_statements USING btree (last_day);
+
+CREATE INDEX bank_statements_late_idx ON public.bank_statements USING btree (bank_id) WHERE ((closed_at IS NULL) OR ((((closed_at AT TIME ZONE 'UTC'::text))::date - last_day) >= 40));
 
 CREATE INDEX bank_statements_of_account_idx ON public.bank_statements USING btree (bank_id, account_key, last_day);
 
@@ -4626,7 +4632,7 @@ CREATE INDEX payout_schedules_due_idx ON public.payout_schedules USING btree (ne
 
 CREATE INDEX pending_events_subjects_idx ON public.pending_events USING gin (subjects);
 
-CREATE INDEX postings_before_entry_idx ON public.postings USING btree (booked_at) WHERE ((('bank_cash'::text = debit) OR ('bank_cash'::text = credit)) AND (kind <> ALL (ARRAY['payment_funded'::text, 'credit_suspended'::text, 'credit_claimed'::text, 'credit_taken_back'::text, 'debit_explained'::text])));
+CREATE INDEX postings_ahead_of_entry_idx ON public.postings USING btree (account, booked_at) WHERE ((('bank_cash'::text = debit) OR ('bank_cash'::text = credit)) AND (kind <> ALL (ARRAY['payment_funded'::text, 'credit_suspended'::text, 'credit_claimed'::text, 'credit_taken_back'::text, 'debit_explained'::text])));
 
 CREATE INDEX postings_booked_at_idx ON public.postings USING brin (booked_at) WITH (autosummarize='on');
 

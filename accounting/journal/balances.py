@@ -6,7 +6,12 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, text
 
-from accounting.journal.day_subtotals import GROUP_COLUMNS, booked_since_sql
+from accounting.journal.day_subtotals import (
+    GROUP_COLUMNS,
+    booked_before_sql,
+    booked_since_sql,
+    is_in_first_half_sql,
+)
 from ledger.ids import SellerId, ShopId
 
 
@@ -58,15 +63,26 @@ def lines_at_sql(*, of_named_sellers: bool = False) -> str:
     ) AS lines"""
 
 
-# As `lines_at_sql`, without the seller. It reads later days from their sums, and needs `:day_horizon`.
+def _day_lines_sql(booked: str, *, sign: int) -> str:
+    """SQL for the lines that add sums by day to balances, or subtract them."""
+    return f"""
+        SELECT shop_id, currency, kind, side.account, side.net_minor, total_minor
+        FROM (
+            SELECT {GROUP_COLUMNS}, {sign} * sum(total_minor) AS total_minor
+            FROM {booked} AS booked GROUP BY {GROUP_COLUMNS}
+        ) AS sums, LATERAL (VALUES (debit, -total_minor), (credit, total_minor)) AS side(account, net_minor)
+    """
+
+
+_AT: Final = "CAST(:at AS timestamptz)"
+# As `lines_at_sql`, without the seller. It adds up the days from the nearer end, and needs `:day_horizon`.
 SHOP_LINES_AT: Final = f"""(
-    SELECT shop_id, currency, kind, account, net_minor, abs(net_minor) AS moved_minor FROM balance_lines
+    SELECT * FROM (
+        SELECT shop_id, currency, kind, account, net_minor, abs(net_minor) AS moved_minor FROM balance_lines
+        UNION ALL {_day_lines_sql(booked_since_sql(_AT), sign=-1)}
+    ) AS from_today WHERE NOT {is_in_first_half_sql(_AT)}
     UNION ALL
-    SELECT shop_id, currency, kind, side.account, side.net_minor, -total_minor
-    FROM (
-        SELECT {GROUP_COLUMNS}, sum(total_minor) AS total_minor
-        FROM {booked_since_sql("CAST(:at AS timestamptz)")} AS booked GROUP BY {GROUP_COLUMNS}
-    ) AS later, LATERAL (VALUES (debit, total_minor), (credit, -total_minor)) AS side(account, net_minor)
+    {_day_lines_sql(booked_before_sql(_AT), sign=1)} WHERE {is_in_first_half_sql(_AT)}
 ) AS lines"""
 
 

@@ -10,11 +10,11 @@ from sqlalchemy import Connection, Row, text
 from accounting.derived_ids import posting_of
 from accounting.journal.booked_postings import BookedPosting
 from accounting.journal.causes import CauseReader
-from accounting.reconciliation.bank_day_store import REFUND_PART
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.days import utc_day_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
+from infra.postgres.tables.statements import CLOSED_LATE, RECEIVED_FAR_FROM_BOOKING
 from ledger.accounts import AccountKind
 from ledger.posting_causes import PURPOSE_OF, CauseKind
 from ledger.postings import PostingKind
@@ -58,17 +58,19 @@ def _group_sql(entry: str) -> str:
         coalesce({entry}.account, ''), coalesce({entry}.statement_id, ''), {entry}.cash_account IS NULL"""
 
 
-def _first_and_last_sql(table: str) -> str:
-    """SQL for the first and last row of each group, by two index probes, and for all parts of split rows."""
+def _first_and_last_sql(table: str, first_day: str, last_day: str) -> str:
+    """SQL for the first and last row of each group of some days, by two index probes, and for odd rows."""
     wholes = f"SELECT * FROM {table} AS e WHERE num_nulls(part_of) = 1"
     take_first = f"ORDER BY {_group_sql('e')}, e.received_at LIMIT 1"
+    # As further bounds of the probes, the days would make each of them start at the first day.
     return f"""(
         WITH RECURSIVE firsts AS (
-            ({wholes} {take_first})
+            ({wholes} AND {utc_day_sql("e.booked_at")} >= {first_day} {take_first})
             UNION ALL
             SELECT next.* FROM firsts CROSS JOIN LATERAL (
                 {wholes} AND ({_group_sql("e")}) > ({_group_sql("firsts")}) {take_first}
             ) AS next
+            WHERE {utc_day_sql("firsts.booked_at")} <= {last_day}
         )
         SELECT * FROM firsts
         UNION ALL
@@ -77,7 +79,26 @@ def _first_and_last_sql(table: str) -> str:
         ) AS last
         UNION ALL
         SELECT * FROM {table} WHERE part_of IS NOT NULL
+        UNION ALL
+        SELECT * FROM {table} WHERE {RECEIVED_FAR_FROM_BOOKING}
+        UNION ALL
+        SELECT listed.* FROM bank_statements AS late CROSS JOIN LATERAL (
+            SELECT * FROM {table} WHERE (bank_id, statement_id) = (late.bank_id, late.statement_id) {FENCE}
+        ) AS listed
+        WHERE {CLOSED_LATE}
     )"""
+
+
+def first_and_last_entries_sql(first_day: str, last_day: str) -> str:
+    """
+    SQL for a few of `ENTRIES`, among them the first and the last to arrive of all that are dated alike.
+
+    It covers those booked on these days, and any that exceeded `USUAL_DELAY_DAYS` or whose statement did.
+    """
+    return _both_sql(
+        _first_and_last_sql("bank_credits", first_day, last_day),
+        _first_and_last_sql("bank_debits", first_day, last_day),
+    )
 
 
 # All credits and debits, dated by the statements that were known at `:before`.
@@ -86,10 +107,6 @@ ENTRIES: Final = _both_sql("bank_credits", "bank_debits")
 OPEN_ENTRIES: Final = _both_sql(
     f"(SELECT * FROM bank_credits WHERE {IS_OPEN_CREDIT})",
     f"(SELECT * FROM bank_debits WHERE {IS_OPEN_DEBIT})",
-)
-# A few for each day and statement, among them the first and the last to arrive of all that are dated alike.
-FIRST_AND_LAST_ENTRIES: Final = _both_sql(
-    _first_and_last_sql("bank_credits"), _first_and_last_sql("bank_debits")
 )
 _IDS: Final = "unnest(CAST(:ids AS uuid[])) AS id"
 _BY_ID: Final = f"""
@@ -112,21 +129,6 @@ _CONFIRMATIONS: Final = f"""
     ) AS found
     WHERE booked_at < :before ORDER BY booked_at DESC
 """
-
-
-def debited_causes_sql(before: str) -> str:
-    """SQL for the `cause_id` of each payout and refund part whose debit had confirmed it `before` a time."""
-    return f"""
-        SELECT cause_id FROM (
-            SELECT payout_id AS cause_id, end_to_end_id AS id FROM transfers
-            UNION ALL
-            SELECT {REFUND_PART}, tried.end_to_end_id
-            FROM refund_parts AS part JOIN refunds AS tried USING (refund_key)
-        ) AS sent
-        JOIN bank_debits ON {_CONFIRMS}
-        CROSS JOIN LATERAL {posting_of(PostingKind.DEBIT_EXPLAINED, "debit_id")} AS p
-        WHERE received_at < {before} AND p.booked_at < {before}
-    """
 
 
 def _as_entry(row: Row[Any], *, matched_at: datetime) -> BankEntry:

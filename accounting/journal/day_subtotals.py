@@ -16,6 +16,9 @@ from infra.postgres.deployment import Gate
 _POSTINGS_AT_ONCE: Final = 500_000
 # The columns that a row of `day_subtotals` has besides its day and its sums.
 GROUP_COLUMNS: Final = "shop_id, currency, kind, debit, credit"
+_DAYS: Final = f"SELECT day, {GROUP_COLUMNS}, postings, total_minor FROM day_subtotals"
+_POSTINGS: Final = f"SELECT {utc_day_sql('booked_at')}, {GROUP_COLUMNS}, 1, amount_minor FROM postings"
+_IS_NOT_SUMMED: Final = "xact >= (SELECT day_horizon FROM seal) AND xact >= CAST(:day_horizon AS xid8)"
 
 
 def roll_up_days(connection: Connection) -> None:
@@ -68,13 +71,33 @@ def booked_since_sql(time: str) -> str:
     planner how few postings are not summed yet.
     """
     first_whole_day = f"({utc_day_sql(f"({time} - interval '1 microsecond')")} + 1)"
-    midnight = f"(CAST({first_whole_day} AS timestamp) AT TIME ZONE 'UTC')"
-    postings = f"SELECT {utc_day_sql('booked_at')}, {GROUP_COLUMNS}, 1, amount_minor FROM postings"
+    midnight = _start_of_sql(first_whole_day)
     return f"""(
-        SELECT day, {GROUP_COLUMNS}, postings, total_minor FROM day_subtotals WHERE day >= {first_whole_day}
+        {_DAYS} WHERE day >= {first_whole_day}
         UNION ALL
-        {postings} WHERE booked_at >= {midnight}
-            AND xact >= (SELECT day_horizon FROM seal) AND xact >= CAST(:day_horizon AS xid8)
+        {_POSTINGS} WHERE booked_at >= {midnight} AND {_IS_NOT_SUMMED}
         UNION ALL
-        {postings} WHERE {time} < {midnight} AND booked_at >= {time} AND booked_at < {midnight}
+        {_POSTINGS} WHERE {time} < {midnight} AND booked_at >= {time} AND booked_at < {midnight}
     )"""
+
+
+def booked_before_sql(time: str) -> str:
+    """SQL like `booked_since_sql`, for all earlier postings."""
+    midnight = _start_of_sql(utc_day_sql(time))
+    return f"""(
+        {_DAYS} WHERE day < {utc_day_sql(time)}
+        UNION ALL
+        {_POSTINGS} WHERE booked_at < {midnight} AND {_IS_NOT_SUMMED}
+        UNION ALL
+        {_POSTINGS} WHERE {midnight} < {time} AND booked_at >= {midnight} AND booked_at < {time}
+    )"""
+
+
+def is_in_first_half_sql(time: str) -> str:
+    """SQL for whether fewer summed days precede a time than follow it."""
+    middle = "SELECT min(day) + (max(day) - min(day)) / 2 FROM day_subtotals"
+    return f"coalesce({utc_day_sql(time)} < ({middle}), false)"
+
+
+def _start_of_sql(day: str) -> str:
+    return f"(CAST({day} AS timestamp) AT TIME ZONE 'UTC')"

@@ -85,8 +85,6 @@ def test_pages_and_reports_do_not_scale_with_finished_history(work):
         and not (old.shown and "state=" in name)
         # The payable platform balance adds up the shop's clawbacks.
         and not name.startswith("/shop?")
-        # The cut by the bank's day reads all transfers, and two entries of each day.
-        and not name.startswith("/reports/month")
     }
     assert {"/orders?", "/orders?state=refunding", "/withdrawals?", "the buyer's page"} <= same.keys()
     assert_grows_at_most(same, times=2, plus=500)

@@ -13,21 +13,24 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.day_close.checks import find_ordered_statements
+from accounting.day_close.store import DayRecordKind
 from accounting.journal.account_statements import final_from
 from accounting.journal.bank_entries import (
     ENTRIES,
-    FIRST_AND_LAST_ENTRIES,
     OPEN_ENTRIES,
     BankEntry,
-    debited_causes_sql,
     find_bank_entries,
+    first_and_last_entries_sql,
 )
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
 from accounting.reconciliation.store import OperatingAccount, find_operating_accounts
 from banks.iso20022.calendar_store import find_calendar
 from holdfast.office.books.day_close import days_without_statement
+from infra.postgres.days import utc_day_sql
 from infra.postgres.engine import read_now
+from infra.postgres.lookups import FENCE
 from infra.postgres.tables.journal import MAY_PRECEDE_ENTRY
+from infra.postgres.tables.statements import USUAL_DELAY_DAYS
 from ledger.ids import ShopId
 from workers.query.listing.exports import LATEST, read_batches
 
@@ -35,25 +38,53 @@ from workers.query.listing.exports import LATEST, read_batches
 _MATCHED_WITHIN: Final = timedelta(hours=1)
 _DAY: Final = timedelta(days=1)
 
+# An entry that is booked further away can arrive on the wrong side of the day's end only if it is delayed, or
+# its statement is. That ignores two errors of a bank, either of which would change a final period: a
+# statement that lists an entry which was booked and reported more than the usual delay before its first day,
+# and one that gains an entry after it has closed and that delay has passed.
+_ENTRIES_AROUND_DAY: Final = first_and_last_entries_sql(
+    f"CAST(:day AS date) - {USUAL_DELAY_DAYS}", f"CAST(:day AS date) + {2 * USUAL_DELAY_DAYS}"
+)
+# Each account's last reconciliation from before the day ended. Of the postings before `since`, it lists all
+# that had no entry in a closed statement yet: see `accounting.reconciliation.store.Carried`.
+_RECONCILED: Final = f"""
+    SELECT name, coalesce(CAST(carried ->> 'since' AS timestamptz), '-infinity') AS since,
+           carried -> 'postings' AS open_postings
+    FROM (SELECT bank_id || '/' || account_key AS name, currency FROM bank_accounts) AS a
+    LEFT JOIN LATERAL (
+        SELECT carried FROM day_records
+        WHERE (kind, subject, currency) = ('{DayRecordKind.RECONCILIATION}', a.name, a.currency)
+          AND day <= :day AND recorded_at < :end AND carried IS NOT NULL
+        ORDER BY day DESC, number DESC LIMIT 1
+    ) AS record ON true
+"""
+_FIRST_LATER: Final = "(SELECT first_later FROM arrivals)"
+_EARLY_POSTINGS: Final = f"SELECT * FROM postings WHERE booked_at < {_FIRST_LATER} AND {MAY_PRECEDE_ENTRY}"
 # Every entry that arrived before `first_later` is of this day or an earlier one. What was booked before then
 # therefore counts by this day, unless it precedes its entry: a transfer of any age may still lack its debit.
+# One without an account does not wait for it, and moves only if a later day's entry came within this day.
 _CANDIDATES: Final = f"""
     WITH arrivals AS MATERIALIZED (
         SELECT least(:end, min(received_at) FILTER (WHERE day > :day)) AS first_later,
                greatest(:end, max(received_at) FILTER (WHERE day <= :day) + :matched_within) AS last_match
-        FROM {FIRST_AND_LAST_ENTRIES}
-    ), debited AS MATERIALIZED ({debited_causes_sql("(SELECT first_later FROM arrivals)")})
+        FROM {_ENTRIES_AROUND_DAY}
+    ), reconciled AS MATERIALIZED ({_RECONCILED})
     SELECT {POSTING_COLUMNS} FROM (
         SELECT * FROM postings
-        WHERE booked_at >= (SELECT first_later FROM arrivals)
+        WHERE booked_at >= {_FIRST_LATER}
           AND booked_at <= (SELECT last_match FROM arrivals) AND 'bank_cash' IN (debit, credit)
         UNION ALL
-        SELECT * FROM postings WHERE booked_at < (SELECT first_later FROM arrivals) AND {MAY_PRECEDE_ENTRY}
+        SELECT recent.* FROM reconciled CROSS JOIN LATERAL (
+            {_EARLY_POSTINGS} AND account = name AND booked_at >= since {FENCE}
+        ) AS recent
+        UNION ALL
+        SELECT carried.* FROM reconciled, json_array_elements_text(open_postings) AS id
+        CROSS JOIN LATERAL (SELECT * FROM postings WHERE posting_id = CAST(id AS uuid) {FENCE}) AS carried
+        WHERE booked_at < least(since, {_FIRST_LATER}) AND {MAY_PRECEDE_ENTRY}
+        UNION ALL
+        {_EARLY_POSTINGS} AND account IS NULL AND {_FIRST_LATER} < :end
     ) AS postings
-    WHERE (CAST(:shop AS text) IS NULL OR shop_id = :shop)
-      AND NOT EXISTS (
-          SELECT FROM debited
-          WHERE debited.cause_id = postings.cause_id AND credit = 'bank_cash' AND booked_at < :end)
+    WHERE CAST(:shop AS text) IS NULL OR shop_id = :shop
 """
 _UP_TO_DAY: Final = "currency = :currency AND day <= :day"
 # An entry from an intraday report may yet appear in the next day's statement.
@@ -61,10 +92,19 @@ _LACKS_STATEMENT: Final = f"""{_UP_TO_DAY} AND awaits_statement AND NOT EXISTS (
     SELECT FROM bank_statements AS s
     WHERE (s.bank_id, s.account_key) = (entry.bank_id, entry.account_key)
       AND s.last_day > entry.day AND s.closed_at > entry.received_at)"""
+# An entry that was booked earlier, and not delayed, arrived before its account's last statement closed.
+_FIRST_UNSETTLED_DAY: Final = f"""(
+    SELECT min(coalesce((
+        SELECT least(last_day, {utc_day_sql("closed_at")}) - {USUAL_DELAY_DAYS} FROM bank_statements AS s
+        WHERE (s.bank_id, s.account_key) = (a.bank_id, a.account_key) AND closed_at IS NOT NULL
+        ORDER BY last_day DESC LIMIT 1
+    ), '-infinity')) FROM bank_accounts AS a WHERE currency = :currency
+)"""
+_RECENT_ENTRIES: Final = first_and_last_entries_sql(_FIRST_UNSETTLED_DAY, ":day")
 # If any entry lacks its statement, so does the last of its kind. Only then are all of them read.
 _UNSETTLED: Final = f"""
     SELECT (SELECT max(received_at) FROM {OPEN_ENTRIES} WHERE {_UP_TO_DAY}) AS open_since,
-           CASE WHEN EXISTS (SELECT FROM {FIRST_AND_LAST_ENTRIES} WHERE {_LACKS_STATEMENT}) THEN (
+           CASE WHEN EXISTS (SELECT FROM {_RECENT_ENTRIES} WHERE {_LACKS_STATEMENT}) THEN (
                SELECT min(bank_id || '/' || statement_line) FROM {ENTRIES} WHERE {_LACKS_STATEMENT}
            ) END AS without_statement
 """

@@ -44,7 +44,7 @@ def show_month(visit: Visit) -> Response:
     shop = read_shop(visit)
     month = _read_chosen_month(visit)
     with visit.reading() as connection:
-        # Its cut by the bank's day reads the whole history, which can take longer than a page may.
+        # Without recorded days, its cut by the bank's day reads all transfers, which can take long.
         lift_time_outs(connection)
         report = read_month(connection, shop, month)
         sales = sum_month_sales(connection, report)

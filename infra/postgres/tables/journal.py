@@ -76,7 +76,7 @@ postings = Table(
         ),
     ),
     # The cut by the bank's day.
-    Index("postings_before_entry_idx", "booked_at", postgresql_where=text(MAY_PRECEDE_ENTRY)),
+    Index("postings_ahead_of_entry_idx", "account", "booked_at", postgresql_where=text(MAY_PRECEDE_ENTRY)),
     # Postings since a time, so that a past balance need not be summed from the beginning.
     Index(
         "postings_booked_at_idx",

@@ -22,6 +22,14 @@ from infra.postgres.days import utc_day_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables.columns import metadata, minor_units, moment, written_by
 
+# Even with monthly statements, a line arrives within this many days of its booking.
+USUAL_DELAY_DAYS = 40
+# The exceptions among lines and among statements, which the cut by the bank's day finds by an index.
+RECEIVED_FAR_FROM_BOOKING = (
+    f"abs({utc_day_sql('received_at')} - {utc_day_sql('booked_at')}) >= {USUAL_DELAY_DAYS}"
+)
+CLOSED_LATE = f"(closed_at IS NULL OR {utc_day_sql('closed_at')} - last_day >= {USUAL_DELAY_DAYS})"
+
 
 def _by_day_index(table: str) -> Index:
     """Return the index that finds the first and the last line to arrive of each day and statement."""
@@ -121,6 +129,8 @@ bank_credits = Table(
     # The credits that fund an order: one, or several if a reversed part was credited again. Entries: 1.
     Index("bank_credits_payment_idx", "payment_id", postgresql_where=text("payment_id IS NOT NULL")),
     _by_day_index("bank_credits"),  # The cut by the bank's day. Entries: 2.
+    # The same, for credits that arrived long before or after their booking. Entries: 0.
+    Index("bank_credits_delayed_idx", "credit_id", postgresql_where=text(RECEIVED_FAR_FROM_BOOKING)),
     # Lines of one statement, to close it. Entries: 2 if the bank names the statement.
     Index(
         "bank_credits_statement_idx",
@@ -216,6 +226,7 @@ bank_debits = Table(
         postgresql_where=text("credit_id IS NULL AND booked_as IS NULL"),
     ),
     _by_day_index("bank_debits"),  # the cut by the bank's day
+    Index("bank_debits_delayed_idx", "debit_id", postgresql_where=text(RECEIVED_FAR_FROM_BOOKING)),
     # Lines of one statement.
     Index(
         "bank_debits_statement_idx",
@@ -276,6 +287,7 @@ bank_statements = Table(
     moment("closed_at", nullable=True),
     # Statements that still wait for lines.
     Index("bank_statements_open_idx", "received_at", postgresql_where=text("closed_at IS NULL")),
+    Index("bank_statements_late_idx", "bank_id", postgresql_where=text(CLOSED_LATE)),
     Index("bank_statements_by_day_idx", "last_day"),
     Index("bank_statements_of_account_idx", "bank_id", "account_key", "last_day"),
     Index("bank_statements_received_at_idx", "received_at"),

@@ -68,7 +68,9 @@ def find_violations(connection):
 
 
 def assert_sums_are_right(engine, shop, times=TIMES):
-    held = text(f"SELECT sum(net_minor) FROM {SHOP_LINES_AT} WHERE shop_id = :shop AND account = 'held'")
+    held = text(f"""
+        SELECT coalesce(sum(net_minor), 0) FROM {SHOP_LINES_AT} WHERE shop_id = :shop AND account = 'held'
+    """)
     later = booked_since_sql("CAST(:at AS timestamptz)")
     count = text(f"SELECT coalesce(sum(postings), 0) FROM {later} AS later WHERE shop_id = :shop")
     with engine.connect() as connection:

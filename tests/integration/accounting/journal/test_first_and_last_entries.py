@@ -5,10 +5,11 @@ from datetime import UTC, datetime
 import pytest
 from sqlalchemy import text
 
-from accounting.journal.bank_entries import ENTRIES, FIRST_AND_LAST_ENTRIES
+from accounting.journal.bank_entries import ENTRIES, first_and_last_entries_sql
 
 pytestmark = pytest.mark.custom_plans
 
+FIRST_AND_LAST_ENTRIES = first_and_last_entries_sql("'2026-03-01'", "'2026-03-06'")
 # Over six days; a statement clamps some entries to an earlier day and some to a later one.
 _LINES = """
     INSERT INTO {table} ({key}, bank_id, statement_line, content_hash, bank_reference, amount_minor, currency,

@@ -5,13 +5,16 @@ import io
 import json
 import re
 from collections import Counter
+from dataclasses import replace
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
 
 import pytest
 
-from accounting.journal.bank_entries import debited_causes_sql
+from accounting.day_close.checks import check_day
+from accounting.day_close.store import as_records, write_record
+from accounting.safeguarding.store import require_snapshot
 from holdfast.office.suspense.commands import AssignCredit, SplitCredit, UndoMatch
 from tests.integration.command_support.client_accounts import an_account, broker_url, reconciled
 from tests.workflow_support.banks import PENDING, SETTLED, ScriptedBank
@@ -77,6 +80,13 @@ class Month:
         self.shop.harness.send_bank_events(
             statement_closed(statement_data(self.account, str(day), *amounts, **named))
         )
+
+    def record(self, day):
+        """Store the day's checks, as the relay does."""
+        with self.shop.harness.engine.begin() as connection:
+            require_snapshot(connection)
+            for record in as_records(connection, *check_day(connection, self.shop.currency, day)):
+                assert write_record(connection, replace(record, number=1))
 
     def rows(self, *arguments):
         return rows_of(report(self.holdfast, *arguments).out, currency=self.shop.currency)
@@ -171,11 +181,54 @@ def test_payouts_and_refunds_count_in_the_period_of_their_bank_debit(cli, make_h
     named = {row["bank_entry"] for row in month.rows("journal") if row["kind"].endswith("_settled")}
     assert named == {f"sim/{entry}" for entry in entries}
 
-    # Later periods need not look up these transfers' entries again.
-    settled = {row["cause_id"] for row in month.rows("journal") if row["kind"].endswith("_settled")}
-    debited = {str(row.cause_id) for row in shop.harness.execute(debited_causes_sql("'infinity'"))}
-    assert len(settled) == 4
-    assert settled <= debited
+
+def test_recorded_days_do_not_change_which_payouts_await_their_debit(cli, make_harness, at):
+    bank = ScriptedBank(submit=[SETTLED] * 4)
+    month = Month(cli, make_harness(bank), "PLN")
+    shop = month.shop
+    shop.enrol("s-1")
+    sold = shop.order(20_000)
+    month.entry(LAST, 20_000, sold["bank_reference"])
+    shop.release(sold)
+
+    def pay_out(amount):
+        shop.harness.seller_withdraws(shop.platform.withdraws("s-1", amount, currency="PLN"))
+        return {"end_to_end_id": bank.submitted[-1].end_to_end_id, "kind": "transfer"}
+
+    def in_payout():
+        return [month.trial_balance(day)[1].get("in_payout") for day in (LAST, FIRST, SECOND)]
+
+    month.entry(LAST, -1_000, **pay_out(1_000))
+    debited_late = pay_out(2_000)
+    pay_out(4_000)
+    at(FIRST, 6)
+    month.statement(LAST, 0, 20_000, -1_000)
+    debited_next_day = pay_out(8_000)
+    assert in_payout() == [-60, -140, -140]
+    month.record(LAST)
+    assert in_payout() == [-60, -140, -140]
+    at(SECOND, 6)
+    month.entry(SECOND, -2_000, **debited_late)
+    month.entry(SECOND, -8_000, **debited_next_day)
+    at(SECOND + DAY, 6)
+    month.statement(SECOND, 19_000, -2_000, -8_000)
+    month.record(SECOND)
+    assert in_payout() == [-60, -140, -40]
+
+
+@pytest.mark.parametrize(("currency", "booked_on"), [("CZK", LAST - 90 * DAY), ("RON", LAST + 100 * DAY)])
+def test_entry_that_comes_months_late_counts_on_its_statements_day(cli, harness, at, currency, booked_on):
+    month = Month(cli, harness, currency)
+    order = month.shop.order(10_000)
+    if booked_on < LAST:
+        at(FIRST, 6)
+    else:
+        at(booked_on, 10)
+        # Its days are read first, and end the search for further ones.
+        month.entry(LAST + 90 * DAY, 500, "other")
+    month.entry(LAST, 10_000, order["bank_reference"], booked_at=f"{booked_on}T09:00:00Z")
+    month.statement(LAST, 0, 10_000)
+    assert month.trial_balance()[1] == {"bank_cash": 100, "held": -100}
 
 
 def test_period_stays_provisional_until_a_bank_statement_dates_its_intraday_entry(cli, harness, at):
