@@ -25,7 +25,6 @@ from infra.postgres.arrays import text_array
 from infra.postgres.lookups import lookup_sql
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from schemas.bank_debited import BankDebited
-from schemas.credit_batches import read_credit_batch
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     ID_HEADER,
@@ -170,14 +169,15 @@ def find_faults(
     yield from find_changed_lines(connection, events)
     yield from find_redated_notices(connection, notices, row.proof_id)
     yield from find_unlinked(connection, of_agents, row.proof_id)
-    inbox_keys = {
-        "sources": text_array([inbox_source(event.source, event.type) for event, _ in events]),
-        "ids": text_array([event.id for event, _ in events]),
-    }
-    inbox_rows = connection.execute(text(_INBOX_ROWS), inbox_keys).all()
     known = {
-        (source, event_id): (type_, content_hash, taken_by)
-        for source, event_id, type_, content_hash, taken_by in inbox_rows
+        (found.source, found.event_id): (found.type, bytes(found.content_hash), found.proof_id)
+        for found in connection.execute(
+            text(_INBOX_ROWS),
+            {
+                "sources": text_array([inbox_source(event.source, event.type) for event, _ in events]),
+                "ids": text_array([event.id for event, _ in events]),
+            },
+        )
     }
     yield from _find_changed(connection, events, known, row.proof_id, bodies)
 
@@ -241,9 +241,6 @@ def _read(body: bytes) -> list[_Hashed]:
     usual = read_orders_paid(body, content_type)
     if usual is not None:
         return list(zip(usual.envelopes, map(FastOrder.content_hash, usual.orders), strict=True))
-    credits_ = read_credit_batch(body)
-    if credits_ is not None:
-        return [(event, credit.content_hash()) for event, credit in credits_]
     return [(event, _content_hash(event)) for event in parse_message(body, content_type)]
 
 
