@@ -12,8 +12,8 @@ counts         log records and buffers for an order, with single events and in b
     tables         the CPU of `holdfast statement` for one of ten shops with 40,000 orders in all
     commands       the CPU of ten commands with little to do; those that would write name an unknown record
     rest           an idle installation's CPU, SQL statements and write-ahead log, for a minute a round
-    months         the console's page of two months, on 210,000 orders in three years and on a tenth of both
-    audit          the CPU of `holdfast audit`, with PostgreSQL's, on 60,000 traded orders
+    months         three months' pages and trial balances, on 60,000 orders in three years and a tenth of both
+    audit          the CPU of `holdfast audit`, with PostgreSQL's, on 24,000 traded orders
     steady         each pool's cost at 100 orders a second
     copies         one, two and four of each worker, also with card orders and with one very large seller
     slow-bank      the same copies making 10,000 scheduled payouts through a bank that takes 200 ms
@@ -102,11 +102,11 @@ def _when_idle(size: Size) -> Steps:
 
 
 def _with_history(size: Size) -> Steps:
-    return month_steps(orders=size.orders(per_second=35_000), rounds=size.rounds)
+    return month_steps(orders=size.orders(per_second=10_000), rounds=size.rounds)
 
 
 def _audited(size: Size) -> Steps:
-    return audit_steps(orders=size.orders(per_second=10_000), rounds=size.rounds)
+    return audit_steps(orders=size.orders(per_second=4_000), rounds=size.rounds)
 
 
 def _between_zones(size: Size) -> Steps:
