@@ -13,9 +13,10 @@ from banks.iso20022.formats.entries import Detail, Entry
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.references import MAX_REFERENCE, text_of
 from banks.iso20022.payments.store import Row
-from banks.iso20022.statements import reading_store
+from banks.iso20022.statements import extract_store, reading_store
 from banks.iso20022.statements.decisions import Known, Rules, explain
 from banks.iso20022.statements.duplicates import BookedAmount, BookedEntry
+from banks.iso20022.statements.overlaps import with_nearby_days
 from banks.iso20022.statements.pairing import Traits, pair_entries
 from banks.iso20022.statements.surveys import Survey
 from banks.iso20022.statements.whole_days import (
@@ -72,8 +73,12 @@ class DayComparison:
             return compared
         booked, stored = self._load_days(sharing)
         contested: dict[tuple[date, int], list[int]] = {}
+        across_gaps: list[BookedAmount] = []
         for day in sorted(booked):
             exported = self._exported_on(day)
+            if any(self._is_across_a_gap(exported, segment) for segment in stored[day]):
+                across_gaps += booked[day]
+                continue
             booked_minor = [entry.signed_minor for entry in booked[day]]
             match = compare_day(
                 exported, booked_minor, stored[day], has_booking_days=self.surveyed.has_booking_days
@@ -89,6 +94,8 @@ class DayComparison:
                 compared.gaps[day] = find_gaps(exported, stored[day]) or []
         if contested:
             self._pair_by_traits(contested, compared)
+        elif across_gaps:
+            self._refuse_reused_ids(across_gaps)
         compared.days = {day for day in (*booked, *self.surveyed.days) if self.day_of(day) in compared.booked}
         return compared
 
@@ -178,6 +185,39 @@ class DayComparison:
             and self.surveyed.statement.starts_at != self._exported_on(last_day).midnight
         )
         return [] if is_increment else sharing
+
+    def _is_across_a_gap(self, exported: Segment, stored: Segment) -> bool:
+        """
+        Whether a missing statement may lie between two of a day, so that equal balances prove no repeat.
+
+        Of 25.00, -25.00 and 25.00 in statements 1 to 3 without times, the third looks like a download of the
+        first. So its bank ids decide, and the repeat check refuses it if they are new.
+        """
+        if self.rules.as_release_0_13 or exported.sequence is None or stored.sequence is None:
+            return False
+        earlier, later = (stored, exported) if stored.sequence < exported.sequence else (exported, stored)
+        if earlier.ends_day or later.begins_day or later.day < later.closes_on:
+            return False
+        # Each format has its own numbers.
+        if stored.sequence not in self._stored_sequences:
+            return False
+        lowest, highest = sorted((stored.sequence, exported.sequence))
+        between = highest - lowest - 1
+        return between > 0 and sum(lowest < sequence < highest for sequence in self._read_sequences) < between
+
+    @cached_property
+    def _stored_sequences(self) -> set[int]:
+        of_format = (row for row in self.nearby if row["format"] == self.surveyed.statement.format)
+        return {row["sequence"] for row in of_format if row["sequence"] is not None}
+
+    @cached_property
+    def _read_sequences(self) -> set[int]:
+        """A repeat is stored only as an extract, and this file's statements have no extracts yet."""
+        statement = self.surveyed.statement
+        days = with_nearby_days([self.first_day, statement.last_day])
+        return self._stored_sequences | extract_store.find_sequences(
+            self.connection, statement.account, *days
+        )
 
     def _booked_in(self, row: Row) -> list[BookedAmount]:
         statement_id = row["statement_id"]
@@ -367,6 +407,31 @@ class DayComparison:
     def _money(self, amount_minor: int) -> str:
         currency = self.surveyed.statement.currency
         return f"{decimal_text(amount_minor, currency)} {currency}"
+
+    def _refuse_reused_ids(self, entries: Sequence[BookedAmount]) -> None:
+        """Some banks number entries by position, so that an id would make another payment a repeat."""
+        wanted = {(self.day_of(entry.booked_on), entry.signed_minor) for entry in entries}
+        by_bank_id = defaultdict(list)
+        for day_and_amount, booked in self._load_traits(
+            {entry.name: entry for entry in entries}, wanted
+        ).items():
+            for traits in booked.values():
+                by_bank_id[day_and_amount, traits.bank_id].append((traits.payer, traits.text))
+        for entry in self.read_ahead():
+            day = self.day_of(entry.booked_on)
+            bank_id, _, _ = _as_written(entry)
+            namesakes = by_bank_id.get(((day, entry.signed_minor), bank_id))
+            if not (bank_id and namesakes):
+                continue
+            exported = self._traits_of_exported(entry)
+            if (exported.payer, exported.text) not in namesakes:
+                raise Unreadable(
+                    f"statement {self.surveyed.statement.statement_id} has an entry of"
+                    f" {self._money(entry.signed_minor)} on {day} with the bank reference of a booked one but"
+                    " another payer or text, and a statement between the two is missing",
+                    "export that whole day with the days before and after it, and dismiss this file; if the"
+                    " missing statement is only late, retry this file afterwards",
+                )
 
     def _contradiction(self, exported: Segment, booked_minor: Sequence[int]) -> Unreadable:
         lacking = [*(Counter(booked_minor) - Counter(exported.amounts_minor)).elements()]

@@ -43,6 +43,15 @@ def find_days(connection: Connection, account: str, first: date, last: date) -> 
     return {day.isoformat() for day in days.scalars()}
 
 
+def find_sequences(connection: Connection, account: str, first: date, last: date) -> set[int]:
+    """Return the numbers of a period's extracts, including those that only repeated booked entries."""
+    sequences = connection.execute(
+        text(f"SELECT sequence FROM connector.extracts WHERE {_NEARBY} AND sequence IS NOT NULL"),
+        {"account": account, "first": first, "last": last},
+    )
+    return set(sequences.scalars())
+
+
 def find_extracts(
     connection: Connection, account: str, first: date, last: date, days: Collection[str]
 ) -> list[Extract]:

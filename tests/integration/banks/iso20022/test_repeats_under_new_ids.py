@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
+from datetime import datetime, time, timedelta
 from itertools import permutations
 from random import Random
 
@@ -18,7 +19,7 @@ from tests.integration.banks.iso20022.true_exports import (
 )
 from tests.workflow_support.by_hand import BankByHand
 from tests.workflow_support.statement_files import OTHER_BUYER, camt054, entry, tx
-from tests.workflow_support.true_bank import DAYS, Ids, TrueBank, random_deliveries
+from tests.workflow_support.true_bank import DAYS, Ids, Style, TrueBank, random_deliveries
 
 MONDAY, TUESDAY, WEDNESDAY, _, FRIDAY = DAYS
 NEW_IDS = Ids.NEW_IN_EACH_EXPORT
@@ -158,7 +159,43 @@ def test_numbered_part_that_repeats_a_balance_is_read_once_the_missing_part_is_t
     check_complete(bank, true_bank)
 
 
+@pytest.mark.parametrize("order", [(0, 2, 1), (2, 0, 1)], ids=str)
+@pytest.mark.parametrize("make_bank", [TrueBank.with_days, with_equal_transfers], ids=["two orders", "one"])
+def test_numbered_part_after_a_gap_is_not_taken_for_a_repeated_download(bank, make_bank, order):
+    """The first and the last part have the same balances and amount, and only the second tells them apart."""
+    true_bank = make_bank((25, -25, 25))
+    parts = true_bank.export_intraday(MONDAY, [9, 11], states_period=False, is_numbered=True)
+    early, overtaking, late = (parts[at] for at in order)
+    assert "retry" in deliver(bank, early, overtaking)
+    deliver(bank, late)
+    bank.execute("UPDATE connector.received_files SET state = 'retry' WHERE state = 'refused'")
+    bank.reader.read_new()
+    check_complete(bank, true_bank)
+
+
+@pytest.mark.parametrize("ids", Ids)
+def test_export_with_the_days_around_books_what_a_part_after_a_gap_has_left_open(bank, ids):
+    true_bank = TrueBank.with_days((10,), (25, -25, 25), (5,))
+    style = {"ids": ids, "states_period": False, "is_numbered": True}
+    monday = true_bank.export_days(MONDAY, MONDAY, **style)
+    first, _, third = true_bank.export_intraday(TUESDAY, [9, 11], **style)
+    assert WHOLE_DAY in deliver(bank, monday, first, third)
+    deliver(bank, true_bank.export_days(MONDAY, WEDNESDAY, **style))
+    assert booked(bank) == as_booked(true_bank.transfers)
+
+
 # --- honest files ---
+
+
+@pytest.mark.parametrize(("ids", "delivered"), [(NEW_IDS, (0, 1, 2)), (Ids.STABLE, (0, 2))], ids=str)
+def test_numbered_downloads_without_times_are_repeats_if_none_is_missing_or_ids_stay(bank, ids, delivered):
+    true_bank = TrueBank.with_days((10, 25))
+    style = Style(ids=ids, states_period=False, is_numbered=True)
+    start = datetime.combine(MONDAY, time(9))
+    downloads = [true_bank.export(start, start + timedelta(hours=2), style) for _ in range(3)]
+    deliver(bank, *(downloads[at] for at in delivered))
+    assert refusals(bank) == []
+    assert bank.amounts() == [2_500]
 
 
 @pytest.mark.parametrize("euros", [(25, 25, 25), (-7, -7, -7), (25, -25, 25)], ids=str)
