@@ -63,6 +63,8 @@ def build_index() -> Index:
     index = _empty_index()
     plain_commands = {}
     declarations = dict(_find_declarations())
+    _check_home(declarations, ActionKind, "actions")
+    _check_home(declarations, TodoKind, "todo")
     index["actions"] = _find_action_modules(declarations)
     index["records"] = _find_record_readers(declarations)
     for target, value in declarations.items():
@@ -93,6 +95,15 @@ def _add_to_console(index: Index, target: str, value: object) -> None:
         index["displays"].append(target)
     elif isinstance(value, TodoKind) and ".todo:" in target:
         _add_once(index["todo"], value.name, target)
+
+
+def _check_home(declarations: Mapping[str, object], kind: type, module: str) -> None:
+    """Refuse a value that no module of this name has. Other modules import it, so its place decides."""
+    declared = {target: value for target, value in declarations.items() if isinstance(value, kind)}
+    at_home = {id(value) for target, value in declared.items() if f".{module}:" in target}
+    for target, value in declared.items():
+        if id(value) not in at_home:
+            raise SystemExit(f"{target} would not be registered: declare it in `{module}.py`")
 
 
 def _find_action_modules(declarations: Mapping[str, object]) -> list[str]:

@@ -1,5 +1,6 @@
 """`holdfast/index.json` lists every command and page, wherever its file is."""
 
+from copy import copy
 from importlib import import_module
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from accounting.actions.command import Command
 from accounting.actions.policy import Approval, Policy
 from holdfast import index as stored
+from holdfast.office.cards.actions import LOSS_DISMISSED
+from holdfast.office.cards.todo import UNNAMED_LOSSES
 from tools import index
 
 
@@ -37,4 +40,11 @@ def test_command_is_found_in_any_file_of_the_back_office(monkeypatch):
 def test_command_without_a_place_of_its_own_is_refused(monkeypatch, name, message):
     declare(monkeypatch, name)
     with pytest.raises(SystemExit, match=message):
+        index.build_index()
+
+
+@pytest.mark.parametrize(("kind", "home"), [(LOSS_DISMISSED, "actions.py"), (UNNAMED_LOSSES, "todo.py")])
+def test_kind_outside_its_module_is_refused(monkeypatch, kind, home):
+    monkeypatch.setattr("holdfast.office.sellers.figures.ADDED", copy(kind), raising=False)
+    with pytest.raises(SystemExit, match=f"figures:ADDED .* `{home}`"):
         index.build_index()
