@@ -1,13 +1,16 @@
 """What a request would lead to: `approvals` runs it as it would run the real one, and rolls it back."""
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from enum import StrEnum
 from typing import Annotated, Final, Self
 
+from sqlalchemy import Connection
+
 from accounting.actions.command import BaseCommand, Rule
-from accounting.actions.context import CommandSession, Context
+from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.fields import File, InputFile, Option, ValidationContext
 from accounting.actions.policy import Actor, Approval, Area, Policy
@@ -76,12 +79,14 @@ class CheckRequest(Disclosure):
         actor = Actor(context.operator, checked.login)
         rule = choose_rule(kind.policy, actor, store.find_roles(context.connection, actor))
         session = replace(context.session, policy=kind.policy, why=command.reason_given, actions=[])
+        connection = context.connection
         try:
-            _rehearse(context, command, session, rule)
+            with rolled_back(connection):
+                command.rehearse(session, within=connection, rule=rule)
         except ApprovalRequired:
-            _rehearse(context, command, replace(session, approver=PENDING_APPROVER), None)
-            if not store.find_rules(context.connection).one_operator:
-                return Outcome.PROPOSED
+            with rolled_back(connection):
+                command.rehearse(replace(session, approver=PENDING_APPROVER), within=connection, rule=None)
+            return _outcome_with_approval(connection)
         return Outcome.EXECUTED
 
 
@@ -90,7 +95,20 @@ def can_check(kind: type[BaseCommand]) -> bool:
     return kind.policy.is_queued and kind.policy.second_call is None and not issubclass(kind, Disclosure)
 
 
-def _rehearse(context: Context, command: BaseCommand, session: CommandSession, rule: Rule | None) -> None:
-    with context.connection.begin_nested() as dry_run:
-        command.rehearse(session, within=context.connection, rule=rule)
-        dry_run.rollback()
+def predict_outcome(connection: Connection, policy: Policy) -> Outcome:
+    """Return what a request that cannot be checked leads to, unless it is refused."""
+    if policy.approval is Approval.TWO:
+        return _outcome_with_approval(connection)
+    return Outcome.PROPOSED if policy.approval is Approval.TWO_CALLS else Outcome.EXECUTED
+
+
+def _outcome_with_approval(connection: Connection) -> Outcome:
+    return Outcome.EXECUTED if store.is_team_of_one(connection) else Outcome.PROPOSED
+
+
+@contextmanager
+def rolled_back(connection: Connection) -> Iterator[None]:
+    """Undo what the block writes, and keep the surrounding transaction."""
+    with connection.begin_nested() as savepoint:
+        yield
+        savepoint.rollback()

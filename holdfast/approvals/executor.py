@@ -27,7 +27,7 @@ from accounting.errors import ApprovalRequired, CommandFailed, Deferred, NotYet,
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.changes import find_changes, find_new_warnings
-from holdfast.approvals.checking import PENDING_APPROVER, choose_rule, lacks_role
+from holdfast.approvals.checking import PENDING_APPROVER, choose_rule, lacks_role, rolled_back
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files
 from holdfast.approvals.store import Proposal
 from holdfast.command_names import current_name
@@ -142,7 +142,7 @@ class Executor:
     def _propose(self, proposal: Proposal, command: BaseCommand) -> None:
         """Store the command's preview for an approver, unless it would change nothing."""
         with self._engine.begin() as connection:
-            is_alone = store.find_rules(connection).one_operator
+            is_alone = store.is_team_of_one(connection)
             if not is_alone and (first := self._find_same(connection, proposal)) is not None:
                 store.write_repeated(connection, proposal, first)
                 return
@@ -154,9 +154,8 @@ class Executor:
             warning = None
             if not isinstance(command, PagedCommand):
                 command.lock_for_proposal(connection)
-                with connection.begin_nested() as dry_run:
+                with rolled_back(connection):
                     result = command.run(session, within=connection)
-                    dry_run.rollback()
                 if result.exit_code or not session.actions:
                     self._write_result(connection, proposal, result)
                     return

@@ -43,14 +43,6 @@ class Login:
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
-    """Deployment flags: whether changes of settings need dual control, and if there is only one operator."""
-
-    production: bool
-    one_operator: bool
-
-
-@dataclass(frozen=True, slots=True)
 class Proposal:
     """An operator's request and its outcome."""
 
@@ -100,15 +92,12 @@ def find_login(connection: Connection) -> Login | None:
     return Login(row.login, row.name, frozenset(row.roles))
 
 
-def find_rules(connection: Connection) -> Rules:
-    row = connection.execute(
-        text("""
-            SELECT coalesce(production, false) AS production,
-                   one_operator AND (SELECT count(*) FROM operators WHERE removed_at IS NULL) < 2 AS alone
-            FROM deployment
-        """)
-    ).one()
-    return Rules(row.production, row.alone)
+def is_team_of_one(connection: Connection) -> bool:
+    """Whether the deployment lets its only operator act without an approver."""
+    query = text("""
+        SELECT one_operator AND (SELECT count(*) FROM operators WHERE removed_at IS NULL) < 2 FROM deployment
+    """)
+    return bool(connection.execute(query).scalar_one())
 
 
 def _require_storable(content: Content) -> None:

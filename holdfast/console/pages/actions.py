@@ -14,12 +14,10 @@ from starlette.responses import Response
 from accounting.actions.command import BaseCommand
 from accounting.actions.fields import FileLimit
 from accounting.actions.form import Values
-from accounting.actions.policy import Approval
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
-from holdfast.approvals.checking import CheckRequest, Outcome, can_check
+from holdfast.approvals.checking import CheckRequest, Outcome, can_check, predict_outcome
 from holdfast.approvals.records import review_of
-from holdfast.approvals.store import find_rules
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, show_spaces, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
@@ -170,10 +168,9 @@ def _find_consequence(visit: Visit, command: BaseCommand) -> str:
     if _may_approve(command):
         return _EITHER_CALL
     if command.files or not can_check(type(command)):
-        approval = command.policy.approval
         with visit.reading() as connection:
-            takes_two = approval is Approval.TWO and not find_rules(connection).one_operator
-        return _PROPOSAL if takes_two or approval is Approval.TWO_CALLS else _NOW
+            outcome = predict_outcome(connection, command.policy)
+        return _PROPOSAL if outcome is Outcome.PROPOSED else _NOW
     try:
         checked = visit.act().disclose(CheckRequest.of(command), seconds=CHECK_SECONDS)
     except CommandFailed:
