@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
-from typing import NewType
+from typing import Final, NewType
 from uuid import UUID
 
 from msgspec import convert
@@ -22,6 +22,8 @@ from msgspec import convert
 ShopId = NewType("ShopId", str)
 SellerId = NewType("SellerId", str)
 OrderId = NewType("OrderId", str)
+# Stands for every shop in pauses and interruptions; no shop can be called that.
+ALL_SHOPS: Final = "*"
 
 _ID_BYTES = 16
 _TIME_PREFIX_BYTES = 6

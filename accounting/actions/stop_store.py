@@ -3,14 +3,11 @@
 from collections.abc import Collection
 from datetime import datetime
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from sqlalchemy import Connection, select, tuple_
 
 from infra.postgres.tables import forgotten, pause_causes
-
-# Stands for every shop in the tables of pauses; no shop can be called that.
-ALL_SHOPS: Final = "*"
 
 
 class PauseKind(StrEnum):

@@ -9,6 +9,7 @@ is already paused closes a proposal too, and so does a data loss, which may have
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Final
 
 from sqlalchemy import Connection
 
@@ -20,6 +21,9 @@ from accounting.actions.stop_store import PauseKind, find_later_data_losses, fin
 from accounting.actions.store import LoggedAction, find_later_actions
 from accounting.errors import CommandFailed
 from infra.postgres.engine import read_now
+
+# How messages and the subjects of actions name `ALL_SHOPS`.
+EVERY_SHOP: Final = "all shops"
 
 
 @dataclass(frozen=True, slots=True)

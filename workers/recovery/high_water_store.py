@@ -22,9 +22,9 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import array_of
 from infra.postgres.lookups import filter_sql
 from infra.postgres.tables import IS_ANSWER
-from ledger.ids import SellerId, ShopId
+from ledger.ids import ALL_SHOPS, SellerId, ShopId
 from workers.escrow.disputes.operator_decisions import ACTIONS
-from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption
+from workers.escrow.interruptions.decisions import Interruption
 from workers.escrow.interruptions.store import find_in_force
 from workers.ordering.lost_decision_store import (
     CORRECTED,

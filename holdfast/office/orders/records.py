@@ -5,7 +5,7 @@ from datetime import datetime
 
 from accounting.actions.review import Proposed, Record, make_record
 from infra.postgres import tables
-from workers.escrow.interruptions.decisions import ALL_SHOPS
+from ledger.ids import ALL_SHOPS
 
 
 def describe_pause(about: Proposed, *, since: datetime, by: str, reason: str) -> Record:

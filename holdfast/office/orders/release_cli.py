@@ -1,11 +1,11 @@
 """`holdfast releases`: pause and resume the release of holds."""
 
 from accounting.actions.policy import Resource
+from accounting.actions.stops import EVERY_SHOP
 from holdfast.cli.declarations import Group, subcommand
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
-from holdfast.office.orders.release_commands import EVERY_SHOP
 from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 
 RELEASES_GROUP = Group("releases", "Pause and resume the release of holds.")

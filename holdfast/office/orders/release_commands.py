@@ -1,7 +1,5 @@
 """Operator actions: pause and resume releases."""
 
-from typing import Final
-
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
@@ -9,14 +7,13 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, moment
 from accounting.actions.review import Review
-from accounting.actions.stop_store import ALL_SHOPS, PauseKind
-from accounting.actions.stops import EndsStop, Stop
+from accounting.actions.stop_store import PauseKind
+from accounting.actions.stops import EVERY_SHOP, EndsStop, Stop
 from holdfast.office.orders.actions import RELEASES_RESUMED
 from holdfast.office.orders.records import read_release_pause
+from ledger.ids import ALL_SHOPS
 from workers.escrow.holds.resume import wake_paused
 from workers.escrow.interruptions import store
-
-EVERY_SHOP: Final = "all shops"
 
 
 class PauseReleases(Command):

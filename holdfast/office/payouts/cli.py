@@ -3,6 +3,7 @@
 from dataclasses import asdict
 
 from accounting.actions.policy import Resource
+from accounting.actions.stops import EVERY_SHOP
 from accounting.amounts import money
 from holdfast.cli.command_line import example
 from holdfast.cli.declarations import Group, subcommand
@@ -10,7 +11,6 @@ from holdfast.cli.listing import require_shop
 from holdfast.cli.options import JsonOption, OptionalShopOption, SellerOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
-from holdfast.office.payouts.pause_commands import EVERY_SHOP
 from workers.payout.gate.decisions import GateReason
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfers

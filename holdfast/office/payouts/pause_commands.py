@@ -12,14 +12,14 @@ from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.actions.review import Review
-from accounting.actions.stop_store import ALL_SHOPS, PauseKind
-from accounting.actions.stops import EndsStop, Stop
+from accounting.actions.stop_store import PauseKind
+from accounting.actions.stops import EVERY_SHOP, EndsStop, Stop
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from holdfast.office.payouts.actions import PAYOUTS_RESUMED
 from holdfast.office.payouts.records import read_payout_pause
 from infra.rabbitmq.topology import PAYOUT_BANK
-from ledger.ids import ShopId
+from ledger.ids import ALL_SHOPS, ShopId
 from workers.messages import CheckRefund, CheckTransfer, SubmitRefund, SubmitTransfer
 from workers.payout.gate.reports import describe_leaving, with_stop_report
 from workers.payout.gate.store import find_open_transfers
@@ -27,7 +27,6 @@ from workers.payout.pauses import store
 from workers.payout.refunds import store as refund_store
 from workers.payout.transfers import store as transfer_store
 
-EVERY_SHOP: Final = "all shops"
 # The subject in the action log of the pause for a shortfall.
 _SHORTFALL: Final = "all shops (shortfall)"
 

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
-# Stands for every shop; no shop can be called that.
-ALL_SHOPS: Final = "*"
 _SHORTEST_WAIT: Final = timedelta(minutes=1)
 # As in the alert `HoldfastReleasesDelayed`.
 _LONG_DELAY_SECONDS: Final = 900

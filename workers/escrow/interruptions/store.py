@@ -11,8 +11,8 @@ from accounting.actions.store import call
 from infra.postgres.deployment import find_day_length
 from infra.postgres.tables import release_pauses
 from infra.settings import DAY_SECONDS
-from ledger.ids import ShopId
-from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption, OutageDelay, end_of_wait
+from ledger.ids import ALL_SHOPS, ShopId
+from workers.escrow.interruptions.decisions import Interruption, OutageDelay, end_of_wait
 from workers.escrow.interruptions.proposal_store import proposal_wait_sql
 from workers.ordering.outage_store import IS_PLAUSIBLE, RECENT_WAITS_SQL
 

@@ -17,12 +17,12 @@ from sqlalchemy import Connection, delete, text
 from sqlalchemy.dialects.postgresql import insert
 
 from accounting.actions.result import command_line
-from accounting.actions.stop_store import ALL_SHOPS, PauseKind, with_later_causes_sql
+from accounting.actions.stop_store import PauseKind, with_later_causes_sql
 from accounting.actions.store import call
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.deployment import Gate
 from infra.postgres.tables import payout_pauses, shortfall_pauses
-from ledger.ids import ShopId
+from ledger.ids import ALL_SHOPS, ShopId
 from ledger.states import Freeze
 from workers.business_keys import SellerKey
 from workers.payout.pauses.decisions import DataLossStop
