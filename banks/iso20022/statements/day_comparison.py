@@ -76,17 +76,17 @@ class DayComparison:
         across_gaps: list[BookedAmount] = []
         for day in sorted(booked):
             exported = self._exported_on(day)
-            if any(self._is_across_a_gap(exported, segment) for segment in stored[day]):
-                across_gaps += booked[day]
-                continue
             booked_minor = [entry.signed_minor for entry in booked[day]]
             match = compare_day(
                 exported, booked_minor, stored[day], has_booking_days=self.surveyed.has_booking_days
             )
-            if match is Match.CONTRADICTS:
-                raise self._contradiction(exported, booked_minor)
             if match is Match.UNKNOWN:
                 continue
+            if any(self._is_across_a_gap(exported, segment) for segment in stored[day]):
+                across_gaps += booked[day]
+                continue
+            if match is Match.CONTRADICTS:
+                raise self._contradiction(exported, booked_minor)
             compared.booked[day] = booked[day]
             contested |= self._pair_by_amount(day, compared)
             has_balances = sum(len(segment.amounts_minor) for segment in stored[day]) == len(booked_minor)
@@ -215,9 +215,8 @@ class DayComparison:
         """A repeat is stored only as an extract, and this file's statements have no extracts yet."""
         statement = self.surveyed.statement
         days = with_nearby_days([self.first_day, statement.last_day])
-        return self._stored_sequences | extract_store.find_sequences(
-            self.connection, statement.account, *days
-        )
+        extracted = extract_store.find_sequences(self.connection, statement.account, *days)
+        return self._stored_sequences | extracted
 
     def _booked_in(self, row: Row) -> list[BookedAmount]:
         statement_id = row["statement_id"]
@@ -412,9 +411,8 @@ class DayComparison:
         """Some banks number entries by position, so that an id would make another payment a repeat."""
         wanted = {(self.day_of(entry.booked_on), entry.signed_minor) for entry in entries}
         by_bank_id = defaultdict(list)
-        for day_and_amount, booked in self._load_traits(
-            {entry.name: entry for entry in entries}, wanted
-        ).items():
+        by_name = {entry.name: entry for entry in entries}
+        for day_and_amount, booked in self._load_traits(by_name, wanted).items():
             for traits in booked.values():
                 by_bank_id[day_and_amount, traits.bank_id].append((traits.payer, traits.text))
         for entry in self.read_ahead():
