@@ -49,7 +49,7 @@ def poll[Result](engine: Engine, run: Callable[[Connection], Result]) -> Result:
 
 
 @contextmanager
-def begin_with(engine: Engine, query: str) -> Iterator[tuple[Connection, Any]]:
+def begin_with(engine: Engine, query: str = "SELECT 1") -> Iterator[tuple[Connection, Any]]:
     """
     Open a transaction like `engine.begin`; yield its connection and the first value of `query`.
 

@@ -101,7 +101,7 @@ class HighWater:
             with self._engine.begin() as connection:
                 notice_lasting_outage(connection, interval=self._interval)
             return
-        with begin_with(self._engine, "SELECT 1") as (connection, _):
+        with begin_with(self._engine) as (connection, _):
             if not try_mark_lock(connection):
                 # Another relay holds the lock and checks the same marks.
                 return

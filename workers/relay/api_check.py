@@ -101,7 +101,7 @@ class ApiWatch:
         started_at = poll(self._engine, read_now)
         problem = self._probe.find_problem()
         self._log_change(problem)
-        with begin_with(self._engine, "SELECT 1") as (connection, _):
+        with begin_with(self._engine) as (connection, _):
             # A new server may be a restored one, whose lost period is not known before its first checkpoint.
             checkpoint = find_last_checkpoint(connection)
             if checkpoint is not None and not checkpoint.is_of_this_server:
