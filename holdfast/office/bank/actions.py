@@ -16,6 +16,9 @@ QUIET_DAYS_CONFIRMED: Final = ActionKind(
     account_store.QUIET_DAYS_CONFIRMED, SubjectKind.BANK, "quiet days confirmed"
 )
 CONNECTOR_RETIRED: Final = ActionKind("connector_retired", SubjectKind.BANK, "connector retired")
+STATEMENTS_REPUBLISHED: Final = ActionKind(
+    "statements_republished", SubjectKind.INSTALLATION, "statements republished"
+)
 
 BANK_FILES_ADDED: Final = ActionKind(
     "bank_files_added", SubjectKind.BANK_FILE, "bank files added", unlisted=("preview",)

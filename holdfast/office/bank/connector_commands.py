@@ -1,4 +1,4 @@
-"""The database owner's command that ends the use of the ISO 20022 connector."""
+"""The database owner's commands for the ISO 20022 connector."""
 
 from collections.abc import Iterator
 from typing import Annotated
@@ -9,11 +9,49 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
-from accounting.errors import CommandFailed
+from accounting.errors import BadUsage, CommandFailed
 from banks.iso20022.lock import try_lock_out_connectors
 from banks.iso20022.payments import store
 from banks.iso20022.payments.completeness_store import find_unproven_losses
-from holdfast.office.bank.actions import CONNECTOR_RETIRED
+from banks.iso20022.statements.republishing_store import mark_unpublished
+from holdfast.office.bank.actions import CONNECTOR_RETIRED, STATEMENTS_REPUBLISHED
+from infra.postgres.engine import read_now
+
+
+class RepublishStatements(Command):
+    """
+    Have the bank connector publish its statements and providers' reports again, after a broker was lost.
+
+    The events keep their ids, so nothing is booked twice. This reaches only a connector that shares
+    Holdfast's database; ask any other to republish its statements itself.
+    """
+
+    policy = Policy("recover republish-statements", Approval.OWNER)
+    example = "--since 2026-11-22T14:05:00Z --why 'the broker was lost'"
+
+    since: Annotated[
+        fields.Instant,
+        Option(help="Repeat what was published after this time. Choose one before the broker's backlog."),
+    ]
+    why: fields.RequiredReasonOption
+
+    def execute(self, context: Context) -> Result:
+        if self.since > read_now(context.connection):
+            raise BadUsage("--since is in the future: give a time before the loss, with its time zone")
+        marked = mark_unpublished(context.connection, since=self.since)
+        counts = marked._asdict()
+        if not any(marked):
+            return Result(
+                counts,
+                "nothing is changed: the connector has published nothing since then, or has yet to publish"
+                " it again. Start the connector, or give an earlier --since",
+            )
+        context.record(STATEMENTS_REPUBLISHED, "connector", {"since": self.since, **counts})
+        return Result(
+            counts,
+            f"the connector will publish these again: entries: {marked.entries}; statements:"
+            f" {marked.statements}; parts of providers' reports: {marked.report_parts}",
+        )
 
 
 class RetireConnector(Command):

@@ -10,9 +10,6 @@ REPLAY_REQUESTED: Final = ActionKind("replay_asked_for", SubjectKind.INSTALLATIO
 REPLAY_ABANDONED: Final = ActionKind("replay_given_up", SubjectKind.INSTALLATION, "replay abandoned")
 DATA_LOSS_DECLARED: Final = ActionKind("data_loss_declared", SubjectKind.INSTALLATION, "data loss declared")
 DATA_LOSS_RESOLVED: Final = ActionKind("forgetting_ended", SubjectKind.INSTALLATION, "data loss resolved")
-STATEMENTS_REPUBLISHED: Final = ActionKind(
-    "statements_republished", SubjectKind.INSTALLATION, "statements republished"
-)
 SUBTOTALS_REBUILT: Final = ActionKind("ledger_resealed", SubjectKind.INSTALLATION, "subtotals rebuilt")
 PAYOUT_IMPORTED: Final = ActionKind(
     "payout_adopted",

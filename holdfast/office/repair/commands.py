@@ -20,7 +20,6 @@ from accounting.actions.review import Review
 from accounting.amounts import AMOUNT_HELP, money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
-from banks.iso20022.statements.republishing_store import mark_unpublished
 from holdfast.office.orders.shop_decisions import lock_shares
 from holdfast.office.payouts import commands as payouts
 from holdfast.office.payouts.pause_commands import describe_remaining_stops, submit_waiting
@@ -32,7 +31,6 @@ from holdfast.office.repair.actions import (
     REFUND_IMPORTED,
     REPLAY_ABANDONED,
     REPLAY_REQUESTED,
-    STATEMENTS_REPUBLISHED,
     SUBTOTALS_REBUILT,
 )
 from holdfast.office.repair.overrides import check_overrides, read_override
@@ -118,42 +116,6 @@ class DeclareDataLoss(Command):
         )
         return Result(
             {"since": loss.since, "until": loss.until}, [stopped, *remind_of_releases(context.connection)]
-        )
-
-
-class RepublishStatements(Command):
-    """
-    Have the bank connector publish its statements and providers' reports again, after a broker was lost.
-
-    The events keep their ids, so nothing is booked twice. This reaches only a connector that shares
-    Holdfast's database; ask any other to republish its statements itself.
-    """
-
-    policy = Policy("recover republish-statements", Approval.OWNER)
-    example = "--since 2026-11-22T14:05:00Z --why 'the broker was lost'"
-
-    since: Annotated[
-        fields.Instant,
-        Option(help="Repeat what was published after this time. Choose one before the broker's backlog."),
-    ]
-    why: fields.RequiredReasonOption
-
-    def execute(self, context: Context) -> Result:
-        if self.since > find_server(context.connection).now:
-            raise BadUsage("--since is in the future: give a time before the loss, with its time zone")
-        marked = mark_unpublished(context.connection, since=self.since)
-        counts = marked._asdict()
-        if not any(marked):
-            return Result(
-                counts,
-                "nothing is changed: the connector has published nothing since then, or has yet to publish"
-                " it again. Start the connector, or give an earlier --since",
-            )
-        context.record(STATEMENTS_REPUBLISHED, "connector", {"since": self.since, **counts})
-        return Result(
-            counts,
-            f"the connector will publish these again: entries: {marked.entries}; statements:"
-            f" {marked.statements}; parts of providers' reports: {marked.report_parts}",
         )
 
 
