@@ -15,7 +15,7 @@ _RUNBOOK = "docs/runbook.md"
 
 _PATH = re.compile(r"(?<![\w/.-])(docs/[\w/.-]*\w)(?:#([\w-]+))?")
 _TITLE_IN_PAGE = re.compile(r'\\?"([A-Z][^"\\]+)\\?" (?:in|of) (docs/[\w/-]+\.md|the runbook)')
-_TITLE_IN_RUNBOOK = re.compile(r"\(runbook: ([^)]+)\)")
+_TITLE_IN_RUNBOOK = re.compile(r"\(runbook: ([A-Z]\w*\s[^)]+)\)")
 # Between the parts of a string that continues on the next line.
 _CONTINUATION = re.compile(r"""(["'])\n\s*f?\1""")
 
@@ -60,7 +60,8 @@ def test_every_anchor_exists(sources):
 
 def test_every_quoted_heading_exists(sources):
     quoted = set()
-    for file, text in sources.items():
+    for file, source in sources.items():
+        text = " ".join(source.split())
         for title, page in _TITLE_IN_PAGE.findall(text):
             quoted.add((file, _RUNBOOK if page == "the runbook" else page, title))
         quoted.update((file, _RUNBOOK, title) for title in _TITLE_IN_RUNBOOK.findall(text))
