@@ -43,8 +43,8 @@ _LONG: Final = _OF_EVENTS | {DiscrepancyKind.DECISION_LOST, DiscrepancyKind.DECI
 _AFTER_REMEDY: Final = (
     "compare each lost event with the answer that its shop got: one that was rejected the first time too"
     " needs no remedy. If the shop does not recognize the newer event, treat its key as stolen. Holdfast"
-    " cannot see that you have applied these remedies, so end each finding with `holdfast recover resume"
-    " --override KIND=COUNT`"
+    " cannot see that you have applied these remedies, so give `holdfast recover resume` the --override"
+    " that it asks for"
 )
 _OF_PROPOSALS: Final[Mapping[str, str]] = {
     "refund_proposed": "propose each refund again: its sellers' shares wait for only one protection day",

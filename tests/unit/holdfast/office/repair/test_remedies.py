@@ -119,7 +119,7 @@ def test_report_prints_every_remedy_in_full(capsys):
     cli._print_decisions(FINDINGS)
     printed = capsys.readouterr().out
     assert [finding.what for finding in FINDINGS if finding.remedy not in printed] == []
-    assert "recover resume --override" in printed
+    assert "`holdfast recover resume` the --override" in printed
 
 
 @pytest.mark.parametrize("code", REFUSING_CODE, ids=lambda code: code.__name__)
