@@ -14,7 +14,7 @@ from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
 from infra.postgres.days import utc_day_sql
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
-from infra.postgres.tables.statements import CLOSED_LATE, RECEIVED_FAR_FROM_BOOKING
+from infra.postgres.statement_delays import CLOSED_LATE, RECEIVED_FAR_FROM_BOOKING
 from ledger.accounts import AccountKind
 from ledger.posting_causes import PURPOSE_OF, CauseKind
 from ledger.postings import PostingKind

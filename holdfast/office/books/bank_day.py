@@ -29,8 +29,8 @@ from holdfast.office.books.day_close import days_without_statement
 from infra.postgres.days import utc_day_sql
 from infra.postgres.engine import read_now
 from infra.postgres.lookups import FENCE
+from infra.postgres.statement_delays import USUAL_DELAY_DAYS
 from infra.postgres.tables.journal import MAY_PRECEDE_ENTRY
-from infra.postgres.tables.statements import USUAL_DELAY_DAYS
 from ledger.ids import ShopId
 from workers.query.listing.exports import LATEST, read_batches
 

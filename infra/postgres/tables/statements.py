@@ -20,15 +20,8 @@ from sqlalchemy.dialects.postgresql import ARRAY
 
 from infra.postgres.days import utc_day_sql
 from infra.postgres.references import comparable_sql
+from infra.postgres.statement_delays import CLOSED_LATE, RECEIVED_FAR_FROM_BOOKING
 from infra.postgres.tables.columns import metadata, minor_units, moment, written_by
-
-# Even with monthly statements, a line arrives within this many days of its booking.
-USUAL_DELAY_DAYS = 40
-# The exceptions among lines and among statements, which the cut by the bank's day finds by an index.
-RECEIVED_FAR_FROM_BOOKING = (
-    f"abs({utc_day_sql('received_at')} - {utc_day_sql('booked_at')}) >= {USUAL_DELAY_DAYS}"
-)
-CLOSED_LATE = f"(closed_at IS NULL OR {utc_day_sql('closed_at')} - last_day >= {USUAL_DELAY_DAYS})"
 
 
 def _by_day_index(table: str) -> Index:
