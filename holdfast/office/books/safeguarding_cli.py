@@ -88,12 +88,17 @@ def safeguarding(
     if evidence is not None:
         _write_evidence(evidence, day, as_json=json)
         return
-    with Environment(Resource.DATABASE).reading() as connection:
-        if records:
+    if records:
+        with Environment(Resource.DATABASE).reading() as connection:
             print_records(find_day_records(connection, DayRecordKind.SAFEGUARDING, day, day), as_json=json)
-            return
+        return
+    _check(day, as_json=json)
+
+
+def _check(day: date | None, *, as_json: bool) -> None:
+    with Environment(Resource.DATABASE).reading() as connection:
         found = check_safeguarding(connection, day)
-    if json:
+    if as_json:
         shown = [safeguarded.as_json() for safeguarded in found]
         print_json(shown[0] if len(shown) == 1 else shown)
     else:
