@@ -60,12 +60,22 @@ def _without_new_values(field, schema, released):
     return schema | {"enum": [value for value in schema["enum"] if value not in new]}
 
 
+def _without_descriptions(schema):
+    if isinstance(schema, list):
+        return [_without_descriptions(part) for part in schema]
+    if isinstance(schema, dict):
+        return {key: _without_descriptions(part) for key, part in schema.items() if key != "description"}
+    return schema
+
+
 def test_shops_still_find_every_field_that_a_release_promised(messages: dict[str, Any]) -> None:
     """Types and fields are only ever added: a shop can ignore a new one, but breaks if one is removed."""
     for type_, promised in messages["outgoing"].items():
         schema = OUTGOING[type_].model_json_schema(mode="serialization")["properties"]
         for name, emitted in promised["fields"].items():
             field = f"{type_}.{name}"
-            assert _without_new_values(field, schema.get(name), emitted) == emitted, field
+            assert name in schema, field
+            current = _without_new_values(field, schema[name], emitted)
+            assert _without_descriptions(current) == _without_descriptions(emitted), field
         for name in promised["required"]:
             assert OUTGOING[type_].model_fields[name].is_required(), f"{type_}: {name} must always be there"

@@ -60,11 +60,11 @@ def test_pause_holds_new_transfers_until_payouts_resume(
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
     assert REGISTRY.get_sample_value("holdfast_payout_pauses") == 2
     # All shops resume, except the one that has its own pause.
-    assert "0 go to the bank" in cli.approved("payouts", "resume", *WHY).out
+    assert "leaving:" not in cli.approved("payouts", "resume", *WHY).out
     harness.relay()
     assert len(bank.submitted) == 1
     ran = cli.approved("payouts", "resume", "--shop", platform.shop, "--reason", "explained", "--by", "bob")
-    assert "1 go to the bank" in ran.out
+    assert ran.out.count("leaving: withdrawal") == 1
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
     assert actions_on(harness, platform.shop) == [
@@ -108,7 +108,7 @@ def test_refunds_wait_for_the_end_of_a_pause_too(
     assert "refund.accepted" in [e.type for e in emitted]
     assert bank.submitted == []
     assert sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _q: 0)["resting_refunds"] == 0
-    assert "1 go to the bank" in cli.approved("payouts", "resume", *WHY).out
+    assert cli.approved("payouts", "resume", *WHY).out.count("leaving: refund") == 1
     harness.relay()
     assert harness.emitted[-1].type == "refund.settled"
 
