@@ -24,14 +24,14 @@ class DescribedSchema(GenerateJsonSchema):
     def model_schema(self, schema: ModelSchema) -> JsonSchemaValue:
         generated = super().model_schema(schema)
         model: type[BaseModel] = schema["cls"]
-        docstrings = _field_docstrings(model)
+        docstrings = field_docstrings(model)
         for name, field in model.model_fields.items():
             if name in docstrings:
                 generated["properties"][field.alias or name]["description"] = docstrings[name]
         return generated
 
 
-def _field_docstrings(model: type[BaseModel]) -> dict[str, str]:
+def field_docstrings(model: type[BaseModel]) -> dict[str, str]:
     """Return the docstrings by field name. A field without one inherits that of its base class."""
     docstrings: dict[str, str] = {}
     for base in reversed(model.__mro__):

@@ -1,10 +1,8 @@
 """`python -m tools.profile_page`: generate docs/reference/bank-profile.md from the profile's models."""
 
-import ast
 import inspect
 import json
 from datetime import time
-from itertools import pairwise
 from pathlib import Path
 from typing import get_args, get_origin
 
@@ -12,20 +10,10 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from banks.iso20022.profile import Profile
+from schemas.descriptions import field_docstrings
 from tools.generated_table import table, with_generated
 
 PAGE = Path(__file__).parents[1] / "docs/reference/bank-profile.md"
-
-
-def _read_descriptions(model: type[BaseModel]) -> dict[str, str]:
-    """Read each field's docstring. Pydantic can too, but would parse the source whenever a process starts."""
-    found = {}
-    [definition] = ast.parse(inspect.getsource(model)).body
-    for pair in pairwise(ast.iter_child_nodes(definition)):
-        match pair:
-            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                found[name] = text
-    return found
 
 
 def _find_section(field: FieldInfo) -> type[BaseModel] | None:
@@ -61,7 +49,7 @@ def describe_keys(heading: str, model: type[BaseModel], fields: dict[str, FieldI
     Raises:
         ValueError: a field has no docstring.
     """
-    descriptions = _read_descriptions(model)
+    descriptions = field_docstrings(model)
     if missing := sorted(fields.keys() - descriptions.keys()):
         raise ValueError(f"{model.__name__}: add a docstring below {', '.join(missing)}")
     rows = (

@@ -1,27 +1,14 @@
 """`python -m tools.settings_page`: generate docs/reference/settings.md from the fields of `Settings`."""
 
-import ast
-import inspect
-from itertools import pairwise
 from pathlib import Path
 
 from pydantic.fields import FieldInfo
 
 from infra.settings import Settings, variable_of
+from schemas.descriptions import field_docstrings
 from tools.generated_table import table, with_generated
 
 PAGE = Path(__file__).parents[1] / "docs/reference/settings.md"
-
-
-def _descriptions() -> dict[str, str]:
-    """Read each field's docstring. Pydantic can too, but would parse the source whenever a process starts."""
-    found = {}
-    [settings_class] = ast.parse(inspect.getsource(Settings)).body
-    for pair in pairwise(ast.iter_child_nodes(settings_class)):
-        match pair:
-            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                found[name] = text
-    return found
 
 
 def _default(field: FieldInfo) -> str:
@@ -37,7 +24,7 @@ def with_table(page: str) -> str:
     Raises:
         ValueError: a setting has no docstring.
     """
-    descriptions = _descriptions()
+    descriptions = field_docstrings(Settings)
     if missing := sorted(Settings.model_fields.keys() - descriptions.keys()):
         raise ValueError(f"infra/settings.py: add a docstring below {', '.join(missing)}")
     rows = (

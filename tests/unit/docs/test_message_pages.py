@@ -9,6 +9,7 @@ from infra.rabbitmq.topology import WORK_QUEUES
 from schemas.inbound import INBOUND
 from schemas.outgoing import OUTGOING
 from schemas.reasons import QuarantineReason, Reason
+from tools.runbook_page import anchor_of
 
 CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
@@ -26,10 +27,6 @@ def cells(text: str, column: int) -> list[list[str]]:
     """Return the words in backticks of one column, row by row."""
     rows = re.findall(r"^\|(.+)\|$", text, flags=re.MULTILINE)[2:]
     return [re.findall(r"`([^`]+)`", row.split("|")[column]) for row in rows]
-
-
-def anchor(heading: str) -> str:
-    return re.sub(r"[^a-z0-9 _-]", "", heading.lower()).replace(" ", "-")
 
 
 def test_event_reference_names_the_queue_of_every_inbound_event() -> None:
@@ -105,4 +102,4 @@ def test_links_within_the_repository_resolve(page: Path) -> None:
         assert found.exists(), target
         if fragment:
             headings = re.findall(r"^#+ (.+)$", found.read_text(), flags=re.MULTILINE)
-            assert fragment in {anchor(heading) for heading in headings}, target
+            assert fragment in {anchor_of(heading) for heading in headings}, target

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.workflow_support.sources import PACKAGES
+from tools.runbook_page import anchor_of
 
 CHECKOUT = Path(__file__).parents[3]
 _FOLDERS = (*PACKAGES, "examples", "clients/python", "tools", "bench", "one-machine")
@@ -37,7 +38,7 @@ def headings_of(page):
 
 
 def anchors_of(page):
-    return [re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings_of(page)]
+    return [anchor_of(heading) for heading in headings_of(page)]
 
 
 def find_links(sources):

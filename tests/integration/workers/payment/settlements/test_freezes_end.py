@@ -5,7 +5,6 @@ The cart is A 60.00 and B 40.00, and commission is 10 %.
 """
 
 from itertools import permutations
-from pathlib import Path
 from unittest.mock import patch
 
 import pytest
@@ -21,7 +20,6 @@ from workers.query.records.status import find_order_statuses
 
 A = {"a": 6_000}
 B = {"b": 4_000}
-RUNBOOK = Path(__file__).parents[5] / "docs/runbook.md"
 HEADER = (
     "automatic_payout_id,balance_transaction_id,reporting_category,payment_intent_id,gross,fee,net,currency,"
     "customer_facing_currency"
