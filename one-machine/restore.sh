@@ -391,7 +391,7 @@ restore_alerts() {
 }
 
 # Up to 0.13, `bank files confirm` takes only the whole list.
-takes_count_and_total() { grep -rqs --include='*.py' none_in_transit "$(installed_venv)"/lib/*/site-packages/workers; }
+takes_count_and_total() { grep -rqs --include='*.py' none_in_transit "$(installed_venv)"/lib/*/site-packages/holdfast; }
 
 # print_bank_work SINCE OPERATOR
 print_bank_work() {

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.system
 
 CHECKOUT = Path(__file__).parents[4]
 MARKER = "kept/restored-from-copy"
+BANK_LIST_MODULE = "holdfast/office/bank/files/bank_list_commands.py"
 OLDER = "20261122-013000F"
 NEWEST = "20261122-013000F_20261123-013000D"
 # The newest backup's log files cross a boundary of the numbering.
@@ -179,11 +180,14 @@ def test_missing_python_stops_the_restore_before_the_take_over(restore):
 
 @pytest.mark.parametrize(
     ("source", "options"),
-    [("none_in_transit: bool", "--none-in-transit --count COUNT"), ("", "--list received.csv")],
+    [
+        ((CHECKOUT / BANK_LIST_MODULE).read_text(), "--none-in-transit --count COUNT"),
+        ("", "--list received.csv"),
+    ],
     ids=["this release", "0.13"],
 )
 def test_restore_prints_the_restored_releases_command_for_the_banks_list(restore, source, options):
-    write(restore.folder / "venv/lib/python3/site-packages/workers/commands.py", source)
+    write(restore.folder / "venv/lib/python3/site-packages" / BANK_LIST_MODULE, source)
     printed = restore.call("remember restored_to 2026-11-23T14:05:00Z; mark_done finished; main").stdout
     assert "since 2026-11-23 00:00 UTC" in printed
     assert f"holdfast bank files confirm {options}" in printed
