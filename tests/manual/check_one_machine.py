@@ -400,6 +400,9 @@ def import_payout(shell, payout):
     propose = propose.replace("--withdrawal w-1", f"--withdrawal {payout.withdrawal_id}")
     shell.type(propose.replace("--destination d-1", f"--destination {destination}"))
     shell.type(approve)
+    # Until the payout worker has compared its account, the import is a finding too.
+    report = "$(. /run/variables; holdfast recover report || true)"
+    shell.machine.wait_for(f"[[ {report} != *transfer_not_compared* ]]")
 
 
 def assert_loss_stays_open(shell, finding):
