@@ -12,7 +12,7 @@ import httpx
 
 from tests.chaos.cables import Cable
 from tests.chaos.load import ShopDriver
-from tests.chaos.replay_recovery import ReplayRecovery
+from tests.chaos.replay_recovery import BACKLOG_SECONDS, ReplayRecovery
 from tests.chaos.world import World
 from tests.workflow_support import broker_nodes
 from tests.workflow_support.postgres_pair import eventually
@@ -42,6 +42,8 @@ class Faults:
         self._drivers = {driver.shop.id: driver for driver in drivers}
         self._world = world
         self._draw = draw
+        # Seeded here: in the thread that kills, it would race with the drawing of the faults.
+        self._kill_draw = random.Random(draw.random())
         self._note = note
         self._print_line = print_line
         self._restarted_at: datetime | None = None
@@ -78,16 +80,16 @@ class Faults:
 
     def kill_workers(self, stopping: threading.Event, *, every_seconds: float) -> None:
         """Keep killing randomly chosen workers."""
-        draw = random.Random(self._draw.random())
-        while not stopping.wait(self._pause_between_kills(draw, every_seconds)):
+        while not stopping.wait(self._pause_between_kills(every_seconds)):
             # One at work rather than one that is only starting; on a slow machine that is what most do.
-            name = draw.choice(self._world.workers_at_work or self._world.workers)
+            name = self._kill_draw.choice(self._world.workers_at_work or self._world.workers)
             self._print_line(f"{name} killed with -9")
             self._world.kill(name)
 
-    def _pause_between_kills(self, draw: random.Random, seconds: float) -> float:
+    def _pause_between_kills(self, seconds: float) -> float:
         # A replay waits for its password checks, so workers must live long enough to finish some.
-        return draw.uniform(0.5, 1.5) * seconds * (_MERCY if self._world.data_loss_possible.is_set() else 1)
+        mercy = _MERCY if self._world.data_loss_possible.is_set() else 1
+        return self._kill_draw.uniform(0.5, 1.5) * seconds * mercy
 
     def _pause(self, shortest: float, longest: float) -> None:
         time.sleep(self._draw.uniform(shortest, longest))
@@ -123,9 +125,11 @@ class Faults:
             self._pause(1, 2)
             world.cut_off_standby()
             self._pause(3, 6)
+            self._print_line("waiting until a relay writes checkpoints that the standby lacks")
             world.wait_for_unreplicated_checkpoints()
             world.fail_over_lagging()
-            self._print_line(ReplayRecovery(world.system).recover(then=self._resend))
+            self._print_line(ReplayRecovery(world.system, self._print_line).recover(then=self._resend))
+            self._print_line("waiting until the standby is rebuilt")
             world.pair.rebuild_standby()
         finally:
             world.data_loss_possible.clear()
@@ -147,6 +151,7 @@ class Faults:
         eventually(
             lambda: not any(driver.to_republish for driver in self._drivers.values()),
             "the shops have republished",
+            timeout_s=BACKLOG_SECONDS,
             poll_seconds=0.5,
         )
 

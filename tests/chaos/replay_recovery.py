@@ -1,4 +1,4 @@
-"""The operator steps of docs/runbook.md after data loss; everything else recovers automatically."""
+"""The operator steps of docs/operate/recover.md after data loss; everything else recovers automatically."""
 
 import contextlib
 import json
@@ -12,18 +12,48 @@ import psycopg
 
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import System, Terminal
+from workers.escrow.holds.overdue_store import RELEASABLE
 
-# Each look opens a session or runs a command. Asked without a pause, that takes a processor from the replay.
-_await = partial(eventually, poll_seconds=1.0)
-_REPLAY_SECONDS = 900
+# For a step whose length depends on the backlog, and on how often its processes are killed.
+BACKLOG_SECONDS = 900
+_STALL_SECONDS = 240
+_PRINT_SECONDS = 30
+
+# A replay stores its offset only after a whole stage, and all deferred withdrawals can be one stage.
+_POSITION = """
+    SELECT state, next_offset, reached_at, (
+        SELECT count(*) FROM password_attempts WHERE is_replayed AND state NOT IN ('waiting', 'counted'))
+    FROM replays ORDER BY replay_id
+"""
+_ARE_HOLDS_RELEASED = f"""
+    SELECT NOT EXISTS (SELECT FROM interruptions WHERE waits_until > statement_timestamp())
+       AND NOT EXISTS (SELECT FROM holds AS h {RELEASABLE}
+                       AND h.release_at < (SELECT max(resumed_at) FROM release_pauses))
+"""
+_STATUS = """
+    SELECT concat_ws('; ',
+        (SELECT concat('replay ', replay_id, ' is ', state, ' at message ', next_offset - first_offset,
+                       ' of ', last_offset - first_offset + 1)
+         FROM replays ORDER BY replay_id DESC LIMIT 1),
+        (SELECT concat(queue, ' is ', round(extract(epoch FROM now()) - extract(epoch FROM processed_until)),
+                       ' s behind')
+         FROM queue_progress ORDER BY processed_until LIMIT 1),
+        (SELECT count(*) || ' password checks are open' FROM password_attempts
+         WHERE state IN ('waiting', 'counted')),
+        (SELECT count(*) || ' holds are due' FROM holds WHERE state = 'held' AND release_at < now()),
+        (SELECT 'releases are paused' FROM release_pauses WHERE resumed_at IS NULL LIMIT 1))
+"""
 
 
 class ReplayRecovery:
     """Acts as one operator, and as a second one where a command needs approval."""
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: System, print_line: Callable[[str], None]) -> None:
+        self._system = system
+        self._print_line = print_line
         self._terminal = Terminal(system.environment)
         self._url = system.environment["HOLDFAST_DATABASE_URL"]
+        self._printed_at = time.monotonic()
 
     def recover(self, *, then: Callable[[tuple[datetime, datetime] | None], None]) -> str:
         """
@@ -34,43 +64,93 @@ class ReplayRecovery:
         """
         began = time.monotonic()
         try:
-            _await(lambda: bool(self._losses()), "a relay detects the data loss")
-            # Its length depends on the backlog and on how often its relay is killed. A stall fails sooner.
-            while not self._is_replayed():
-                assert time.monotonic() - began < _REPLAY_SECONDS, "the replay advances, but does not end"
-                _await(partial(self._has_advanced, self._position()), "the replay advances")
+            self._await(lambda: bool(self._losses()), "a relay detects the data loss")
+            self._await_replay()
             replayed = time.monotonic()
             gap = self._find_gap()
             if gap is not None:
                 self._repeat_releases()
             then(gap)
-            try:
-                _await(self._may_resume, "every transfer of the bank is known")
-            except AssertionError as error:
-                # What is left to decide is the finding.
-                raise AssertionError(f"{error}: {self._report()}") from error
+            self._await(self._may_resume, "every transfer of the bank is known")
             names = self._resume_payouts()
             assert gap is None or names == "two operators", f"despite a gap, {names} resumed payouts"
-            _await(lambda: not self._losses(), "payouts resume")
+            self._await(lambda: not self._losses(), "payouts resume")
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self._describe_failure()}") from error
         finally:
             self._terminal.close()
         return f"replayed after {replayed - began:.0f} s, payouts resumed by {names}"
 
+    def _await(self, is_met: Callable[[], object], what: str, *, timeout_s: float = _STALL_SECONDS) -> None:
+        self._print_line(f"waiting until {what}")
+        self._poll(is_met, what, timeout_s=timeout_s)
+
+    def _poll(self, is_met: Callable[[], object], what: str, *, timeout_s: float) -> None:
+        def check() -> object:
+            if time.monotonic() - self._printed_at > _PRINT_SECONDS:
+                self._printed_at = time.monotonic()
+                self._print_line(f"still waiting until {what}: {self._status()}")
+            return is_met()
+
+        # Each check opens a session or runs a command. Without a pause, that would slow the replay.
+        eventually(check, what, timeout_s=timeout_s, poll_seconds=1.0)
+
+    def _await_replay(self) -> None:
+        self._print_line("waiting until the replay ends")
+        deadline = time.monotonic() + BACKLOG_SECONDS
+        while not self._is_replayed():
+            assert time.monotonic() < deadline, f"the replay advances, but takes over {BACKLOG_SECONDS} s"
+            has_advanced = partial(self._has_advanced, self._query(_POSITION))
+            self._poll(has_advanced, "the replay advances", timeout_s=_STALL_SECONDS)
+
     def _repeat_releases(self) -> None:
         """A gap has paused releases, so the replay has withheld the withdrawals that need them."""
         self._resume_releases()
-        _await(
-            lambda: self._terminal.run(["releases", "status", "--json"])[1].strip() == "[]", "the wait ends"
+        exit_code, output = self._terminal.run(
+            ["recover", "replay", "--no-wait", "--operator", "ada", "--why", "released"]
         )
-        self._terminal.run(["recover", "replay", "--no-wait", "--operator", "ada", "--why", "released"])
-        _await(self._is_replayed, "the second replay ends", timeout_s=_REPLAY_SECONDS)
+        assert exit_code == 0, output
+        self._await_replay()
         self._resume_releases()
 
     def _resume_releases(self) -> None:
-        exit_code, output = self._terminal.run(
-            ["releases", "resume", "--operator", "ada", "--why", "replayed"]
+        """Wait for the due holds too: the next replay pauses them, and resent withdrawals need them."""
+        resume = ["releases", "resume", "--operator", "ada", "--why", "replayed"]
+
+        def has_resumed() -> bool:
+            # It fails if `approvals` is killed and starts slowly.
+            exit_code, output = self._terminal.run(resume)
+            self._print_line(output.strip())
+            return exit_code == 0
+
+        self._await(has_resumed, "two operators have resumed releases")
+        self._await(
+            lambda: self._query(_ARE_HOLDS_RELEASED) == [(True,)],
+            "the paused holds are released",
+            timeout_s=BACKLOG_SECONDS,
         )
-        assert exit_code == 0, output
+
+    def _query(self, query: str) -> list[tuple[Any, ...]] | None:
+        """Return the rows; None while the database is unavailable."""
+        with contextlib.suppress(psycopg.OperationalError), psycopg.connect(self._url) as connection:
+            return connection.execute(query.encode()).fetchall()
+        return None
+
+    def _status(self) -> str:
+        rows = self._query(_STATUS)
+        return rows[0][0] if rows else "the database does not answer"
+
+    def _describe_failure(self) -> str:
+        """Return the recovery's state, its findings, and the relays' latest log lines about the replay."""
+        logged = [
+            f"{name}: {line}"
+            for name, process in self._system.processes.items()
+            if name.startswith("relay.")
+            for line in process.log.splitlines()
+            if "replay" in line
+        ]
+        _, report = self._terminal.run(["recover", "report"])
+        return "\n".join([self._status(), report, *logged])
 
     def _report(self) -> dict[str, Any] | None:
         """Return the output of `recover report`; None while it fails, such as while the bank is starting."""
@@ -87,7 +167,9 @@ class ReplayRecovery:
 
     def _find_gap(self) -> tuple[datetime, datetime] | None:
         reports = []
-        _await(lambda: reports.append(self._report()) or reports[-1] is not None, "`recover report` answers")
+        self._await(
+            lambda: reports.append(self._report()) or reports[-1] is not None, "`recover report` answers"
+        )
         gaps = [loss["gap"] for loss in reports[-1]["forgotten"] if loss["gap"]]
         return next(
             ((datetime.fromisoformat(gap["since"]), datetime.fromisoformat(gap["until"])) for gap in gaps),
@@ -96,23 +178,15 @@ class ReplayRecovery:
 
     def _is_replayed(self) -> bool:
         """Whether every replay has ended, the last one after each loss; a forgery leaves a loss open."""
-        with contextlib.suppress(psycopg.OperationalError), psycopg.connect(self._url) as connection:
-            row = connection.execute("""
-                SELECT bool_and(state = 'finished') AND max(asked_at) > (
-                    SELECT max(greatest(found_at, forgotten_until)) FROM forgotten)
-                FROM replays
-            """).fetchone()
-            return row is not None and row[0] is True
-        return False
-
-    def _position(self):
-        with contextlib.suppress(psycopg.OperationalError), psycopg.connect(self._url) as connection:
-            query = "SELECT state, next_offset, reached_at FROM replays ORDER BY replay_id"
-            return connection.execute(query).fetchall()
-        return None
+        rows = self._query("""
+            SELECT bool_and(state = 'finished') AND max(asked_at) > (
+                SELECT max(greatest(found_at, forgotten_until)) FROM forgotten)
+            FROM replays
+        """)
+        return rows == [(True,)]
 
     def _has_advanced(self, earlier) -> bool:
-        return self._is_replayed() or self._position() not in (earlier, None)
+        return self._is_replayed() or self._query(_POSITION) not in (earlier, None)
 
     def _may_resume(self) -> bool:
         emitted = self._report()
