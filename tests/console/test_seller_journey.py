@@ -346,8 +346,8 @@ def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(
     event_id = system.holdfast_json("seller", "show", shop.id, seller)["password_reset_requested"]
     shop.wait_for_event("seller.reset_pending", seller_id=seller, event_id=event_id)
     reset = ("seller", "reset-password", shop.id, seller, "--event", event_id, "--why", "forgotten")
-    system.holdfast(*reset, "--by", "ben", "--identity-check", "video call")
-    system.holdfast(*reset, "--by", "cy")
+    system.holdfast(*reset, "--operator", "ada", "--identity-check", "video call")
+    system.holdfast(*reset, "--operator", "ben")
     phone.tab.reload()
     phone.sees("notice.reset_open")
     phone.follow("reset.title")

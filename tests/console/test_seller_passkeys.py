@@ -106,8 +106,8 @@ def reset(system, shop, seller, phone):
     phone.control("forgot.submit").click()
     phone.sees("notice.reset_requested")
     command = ("seller", "reset-password", shop.id, seller, "--event", phone.sent[-1]["id"], "--why", "lost")
-    system.holdfast(*command, "--by", "ben", "--identity-check", "video call")
-    system.holdfast(*command, "--by", "cy")
+    system.holdfast(*command, "--operator", "ada", "--identity-check", "video call")
+    system.holdfast(*command, "--operator", "ben")
     phone.open("/password", "reset.title")
     phone.choose_password(SECRET)
 

@@ -127,8 +127,8 @@ def test_every_screen_is_accessible_and_fits_a_phone(open_tab, url, market, lang
         phone.sees(refusal)
     phone.check("15-below-minimum")
     phone.field("withdraw.amount").fill("1234,5")
-    expect(phone.tab.get_by_role("radio", name="DE89")).to_be_checked()
-    phone.tab.get_by_role("radio", name="NL91").check()
+    # It was added after the payout to DE89 had failed.
+    expect(phone.tab.get_by_role("radio", name="NL91")).to_be_checked()
     phone.control("common.continue").click()
     phone.sees("withdraw.cooling_off")
     assert phone.tab.locator(".summary .amount").text_content() == AMOUNTS[language]
