@@ -105,7 +105,7 @@ def _traded(orders: int) -> Iterator[Holdfast]:
 
 
 def _measure_audit(holdfast: Holdfast) -> Cost:
-    return _measure(holdfast, "`audit`", "-m", "holdfast", "audit")
+    return _measure(holdfast, "`audit`", "-P", "-m", "holdfast", "audit")
 
 
 def _measure_size(orders: int) -> list[Cost]:
