@@ -113,7 +113,7 @@ def _audit(engine: Engine, snapshot: Connection, vault: Vault, connections: int)
     try:
         verified = verify(snapshot, vault, connections=connections)
     except SchemaNotCurrent as error:
-        raise CommandFailed(f"{error}: run `holdfast migrate`") from None
+        raise CommandFailed(str(error)) from None
     failed = [finding.check for finding in verified.findings if not finding.ok]
     with engine.begin() as connection:
         record_audit(

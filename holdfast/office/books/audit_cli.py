@@ -65,7 +65,7 @@ def audit(
         try:
             must_be_current(connection)
         except SchemaNotCurrent as error:
-            raise CommandFailed(f"{error}: run `holdfast migrate`") from None
+            raise CommandFailed(str(error)) from None
         outcome = _read(connection, environment, folder)
     _record(environment, outcome)
     if json:
