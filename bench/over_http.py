@@ -32,7 +32,7 @@ _IS_PUBLISHING: Final = text("SELECT EXISTS (SELECT FROM outbox WHERE published_
 _PUBLISHING_SECONDS: Final = 90
 _CREDITS_SECONDS: Final = 0.2
 # An order that was only confirmed is not booked yet. A credit that overtakes it would save it an event.
-_ASYNC_CREDIT_TURNS: Final = 3
+_ASYNC_CREDIT_TURNS: Final = 5
 _FEED_PAUSE_SECONDS: Final = 0.1
 
 

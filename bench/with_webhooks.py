@@ -28,7 +28,7 @@ _PREFIX: Final = "HOOKED"
 _PROCESSES: Final = ("webhooks", "api", "payment", "bank-events", "escrow", "relay")
 _WARM_UP_ORDERS: Final = 200
 # Long enough for the sender to fall idle and close its connections.
-_LONE_PAUSE_SECONDS: Final = 0.35
+_LONE_PAUSE_SECONDS: Final = 0.75
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,13 @@ from infra.observability.metrics import (
 )
 from infra.rabbitmq.availability import Availability
 from infra.rabbitmq.batches import BECOMES, Batch, BatchHandler, BatchRunner, UnknownCommand
-from infra.rabbitmq.consumer import COMMAND_BATCH_BYTES, EVENT_BATCH_BYTES, SHORT_BATCH_BYTES, QueueConsumer
+from infra.rabbitmq.consumer import (
+    COMMAND_BATCH_BYTES,
+    EVENT_BATCH_BYTES,
+    SHORT_BATCH_BYTES,
+    Gathering,
+    QueueConsumer,
+)
 from infra.rabbitmq.leases import ConsumerLease
 from infra.rabbitmq.messages import Delivery, Failure
 from infra.rabbitmq.probes import ProbeReport
@@ -39,8 +45,7 @@ STUCK_BATCH_SECONDS = 900.0
 # where other processes can consume it and the overdue scan and the autoscaler can see it.
 SHORT_PREFETCH = 64
 # Under a steady trickle, every queue would run tiny batches back to back and take the CPU from new orders.
-_BACKGROUND_SECONDS = 0.2
-_BACKGROUND_BURST = 10
+_IN_BACKGROUND = Gathering(seconds=0.2, most_seconds=0.6, saved_seconds=1.8)
 
 
 class HoldfastBroker(Broker):
@@ -99,7 +104,7 @@ class HoldfastBroker(Broker):
         self._external: dict[str, str] = {}
         self._low_priority: set[str] = set()
         self._prefetch_limits: dict[str, int] = {}
-        self._gathering: dict[str, tuple[float, int, bool]] = {}
+        self._gathering: dict[str, Gathering] = {}
         self._commands: dict[str, set[str]] = {}
         self._consumers: dict[str, QueueConsumer] = {}
         self._runner = BatchRunner(
@@ -174,17 +179,13 @@ class HoldfastBroker(Broker):
         # An actor registers itself with its broker.
         Actor(run, broker=self, actor_name=actor_name, queue_name=queue_name, priority=0, options={})
 
-    def gather(self, queue_name: str, seconds: float, *, after: int = 1, only_marked: bool = False) -> None:
-        """Start a queue's batches at least `seconds` apart unless full, so that they grow larger.
-
-        The first `after` batches that follow an idle period do not wait. With `only_marked`, neither does a
-        batch in which any message lacks `BACKGROUND_HEADER`.
-        """
-        self._gathering[queue_name] = seconds, after, only_marked
+    def gather(self, queue_name: str, gathering: Gathering) -> None:
+        """Space a queue's batches unless they are full, so that they grow larger."""
+        self._gathering[queue_name] = gathering
 
     def gather_in_background(self, queue_name: str, *, only_marked: bool = False) -> None:
         """Like `gather`, for messages that no caller waits for."""
-        self.gather(queue_name, _BACKGROUND_SECONDS, after=_BACKGROUND_BURST, only_marked=only_marked)
+        self.gather(queue_name, _IN_BACKGROUND._replace(only_marked=only_marked))
 
     def limit_prefetch(self, queue_name: str, messages: int) -> None:
         """Cap a queue's prefetch, so that its backlog stays visible to other processes and the autoscaler."""
@@ -213,7 +214,6 @@ class HoldfastBroker(Broker):
 
     def consume(self, queue_name: str, prefetch: int = 1, timeout: int = 1000) -> QueueConsumer:  # noqa: ARG002
         """Create a consumer of one queue, ignoring the worker's `prefetch`."""
-        gather_seconds, gather_after, only_marked = self._gathering.get(queue_name, (0.0, 1, False))
         consumer = QueueConsumer(
             self._broker_url,
             queue_name,
@@ -227,9 +227,7 @@ class HoldfastBroker(Broker):
             batches_ahead=self.batches_ahead - (queue_name in self._low_priority),
             idle_seconds=timeout / 1000,
             empty_seconds=self.empty_wait_seconds,
-            gather_seconds=gather_seconds,
-            gather_after=gather_after,
-            gather_only_marked=only_marked,
+            gathering=self._gathering.get(queue_name),
             report_probe=self._report_probe,
             new_lease=partial(self._new_lease, queue_name),
         )

@@ -17,7 +17,7 @@ import time
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from functools import partial
-from typing import Self
+from typing import NamedTuple, Self
 from urllib.parse import unquote, urlsplit
 
 import pika.exceptions
@@ -73,6 +73,25 @@ STEADY_SECONDS = 10.0
 ChooseActor = Callable[[Delivery], str]
 
 
+class Gathering(NamedTuple):
+    """
+    The minimum interval between the starts of a queue's batches, while the next one can still grow.
+
+    Each message of a batch adds `seconds` to the interval that follows it, up to `most_seconds`. So a busy
+    queue gets large batches, and a sender who awaits each result is delayed least.
+    """
+
+    seconds: float = 0.0
+    most_seconds: float = 0.0
+    saved_seconds: float = 0.0
+    """How much of those intervals an idle period saves up, so that the first batches after it do not wait."""
+    only_marked: bool = False
+    """Whether a message without `BACKGROUND_HEADER` ends the interval."""
+
+    def interval_after(self, messages: int) -> float:
+        return min(messages * self.seconds, self.most_seconds)
+
+
 class _Waiting:
     """The buffered deliveries of one actor, in order, and the total size of their bodies."""
 
@@ -81,7 +100,7 @@ class _Waiting:
     def __init__(self) -> None:
         self.buffered: deque[Buffered] = deque()
         self.size = 0
-        # Whether one of them is exempt from `gather_seconds`.
+        # Whether one of them is exempt from gathering.
         self.is_urgent = False
 
 
@@ -101,9 +120,7 @@ class QueueConsumer(Consumer):
         idle_seconds: how long one call waits for messages.
         empty_seconds: how long it waits instead, if that is longer, while the consumer holds no message.
             Call `wake` after setting `stopping` to end that wait.
-        gather_seconds: minimum interval between batch starts while the next batch can still grow.
-        gather_after: how many batches may start without that interval after an idle period.
-        gather_only_marked: whether a message without `BACKGROUND_HEADER` ends that interval.
+        gathering: how long batches wait to grow, if at all.
         report_probe: called, without blocking, for each probe before which everything is finished.
         new_lease: returns the lease for a new connection, or None if this queue needs no leases.
     """
@@ -123,9 +140,7 @@ class QueueConsumer(Consumer):
         batches_ahead: int,
         idle_seconds: float,
         empty_seconds: float = 0.0,
-        gather_seconds: float = 0.0,
-        gather_after: int = 1,
-        gather_only_marked: bool = False,
+        gathering: Gathering | None = None,
         report_probe: Callable[[ProbeReport], None] = lambda _report: None,
         new_lease: Callable[[], ConsumerLease | None] = lambda: None,
     ) -> None:
@@ -142,9 +157,7 @@ class QueueConsumer(Consumer):
         self._batches_ahead = batches_ahead
         self._idle_seconds = idle_seconds
         self._empty_seconds = empty_seconds
-        self._gather_seconds = gather_seconds
-        self._gather_after = gather_after
-        self._gather_only_marked = gather_only_marked
+        self._gathering = gathering or Gathering()
         self._prefetch = prefetch
         self._lock = threading.Lock()
         self._unfinished_batches = 0
@@ -313,7 +326,7 @@ class QueueConsumer(Consumer):
                 waiting = self._buffers[actor_name] = _Waiting()
             waiting.buffered.append(buffered)
             waiting.size += len(buffered.delivery.body)
-            if self._gather_only_marked and BACKGROUND_HEADER not in buffered.delivery.headers:
+            if self._gathering.only_marked and BACKGROUND_HEADER not in buffered.delivery.headers:
                 waiting.is_urgent = True
 
     @property
@@ -384,7 +397,7 @@ class QueueConsumer(Consumer):
     def _take(self, session: Session) -> BatchMessage | None:
         if self._may_hand_out and (again := self._wait.next_due()) is not None:
             with self._lock:
-                self._begin_batch(time.monotonic())
+                self._begin_batch(time.monotonic(), messages=1)
             return again
         if not self._takes_batches:
             return None
@@ -394,7 +407,7 @@ class QueueConsumer(Consumer):
             now = time.monotonic()
             if self._growing_seconds(now) > 0 and self._gains_by_waiting():
                 return None
-            self._begin_batch(now)
+            self._begin_batch(now, messages=len(next(iter(self._buffers.values())).buffered))
         actor_name, waiting = self._buffers.popitem(last=False)
         taken = self._cut(waiting)
         if waiting.buffered:
@@ -405,14 +418,13 @@ class QueueConsumer(Consumer):
         )
         return BatchMessage(self._queue_name, actor_name, batch, self)
 
-    def _begin_batch(self, now: float) -> None:
+    def _begin_batch(self, now: float, *, messages: int) -> None:
         if not self._unfinished_batches:
             self._progress_at = now
         self._unfinished_batches += 1
         self._taken_at = now
-        # Each batch uses up one interval, and an idle period saves up to `gather_after` of them.
-        saved_since = max(self._gathers_until, now - (self._gather_after - 1) * self._gather_seconds)
-        self._gathers_until = min(saved_since, now) + self._gather_seconds
+        saved_since = max(self._gathers_until, now - self._gathering.saved_seconds)
+        self._gathers_until = min(saved_since, now) + self._gathering.interval_after(messages)
 
     def _cut(self, waiting: _Waiting) -> list[Buffered]:
         """

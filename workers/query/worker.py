@@ -6,13 +6,14 @@ import threading
 from infra.observability.health import Observer
 from infra.observability.metrics import QUESTIONS, begin_at_zero
 from infra.postgres.engine import create_database_engine
+from infra.rabbitmq.consumer import Gathering
 from workers.query.service.handlers import RESULTS, QueryTools, answer_questions
 from workers.query.service.snapshots import Snapshots
 from workers.runtime.process import WorkerProcess, run_worker
 
 _NAME = "query"
 # Even a small batch costs three transactions on the primary and a confirm, and so competes with orders.
-_GATHER_SECONDS = 0.2
+_GATHERING = Gathering(seconds=0.2, most_seconds=0.2)
 
 
 def declare_actors(process: WorkerProcess) -> None:
@@ -26,7 +27,7 @@ def declare_actors(process: WorkerProcess) -> None:
     begin_at_zero(QUESTIONS, RESULTS)
     tools = QueryTools(process.engine, process.transactions, snapshots, settings.questions_per_minute)
     process.declare(answer_questions, tools)
-    process.broker.gather(answer_questions.queue, _GATHER_SECONDS)
+    process.broker.gather(answer_questions.queue, _GATHERING)
     process.beside.append(
         threading.Thread(target=snapshots.watch, args=(stopping,), name="primary", daemon=True)
     )

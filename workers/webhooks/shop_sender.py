@@ -34,7 +34,7 @@ log = structlog.get_logger(__name__)
 _ROUND_SECONDS: Final = 0.5
 # How long the last attempts stay unrecorded, in case new deliveries can share their transaction and
 # connections. Longer than the workers gather a batch, or steady traffic would reconnect for each one.
-_LINGER_SECONDS: Final = 0.25
+_LINGER_SECONDS: Final = 0.65
 _DATABASE_RETRY_SECONDS: Final = 2.0
 _MIN_GROUP: Final = 32
 # A crash repeats at most one group, and the requests that were in flight when it was fetched.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from infra.rabbitmq.broker import SHORT_PREFETCH
-from infra.rabbitmq.consumer import QueueConsumer
+from infra.rabbitmq.consumer import Gathering, QueueConsumer
 from infra.rabbitmq.messages import BACKGROUND_HEADER, Delivery
 from infra.rabbitmq.session import Session
 from tests.integration.infra.rabbitmq.rabbitmq_support import (
@@ -228,7 +228,7 @@ def test_low_priority_backlog_stays_in_the_broker_for_other_processes(url: str) 
 def test_minimum_batch_interval_delays_neither_the_first_message_nor_a_full_batch(url: str) -> None:
     sizes: list[int] = []
     harness = WorkerHarness(url, threads=2, batch_bound=3, prefetch_batches=2)
-    harness.broker.gather("escrow.hold", 3_600)
+    harness.broker.gather("escrow.hold", Gathering(3_600, 3_600))
     with harness.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
         (consumer,) = harness.broker._consumers.values()
         send_commands(url, b"1")
@@ -244,7 +244,7 @@ def test_minimum_batch_interval_does_not_apply_to_initial_batches_or_a_backlog(u
     sizes: list[int] = []
     harness = WorkerHarness(url, threads=2, batch_bound=100)
     harness.broker.limit_prefetch("escrow.hold", 4)
-    harness.broker.gather("escrow.hold", 3_600, after=2)
+    harness.broker.gather("escrow.hold", Gathering(3_600, 3_600, saved_seconds=3_600))
     with harness.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
         (consumer,) = harness.broker._consumers.values()
         for expected in ([1], [1, 1]):
@@ -257,6 +257,24 @@ def test_minimum_batch_interval_does_not_apply_to_initial_batches_or_a_backlog(u
     assert sizes == [1, 1, 2]
 
 
+@pytest.mark.parametrize(("messages", "interval_seconds"), [(1, 1_000), (2, 2_000), (4, 3_000)])
+def test_interval_grows_with_the_last_batch_up_to_its_limit(
+    url: str, messages: int, interval_seconds: int
+) -> None:
+    sizes: list[int] = []
+    harness = WorkerHarness(url, threads=2, batch_bound=100)
+    harness.broker.gather("escrow.hold", Gathering(1_000, 3_000, only_marked=True))
+    with harness.on("escrow.hold", lambda batch: sizes.append(len(batch)), actor_name="hold_funds"):
+        (consumer,) = harness.broker._consumers.values()
+        send_commands(url, b"first")
+        wait_until(lambda: sizes == [1] and consumer.stuck_seconds == 0)
+        send_commands(url, *[b"marked"] * (messages - 1), headers={BACKGROUND_HEADER: True})
+        wait_until(lambda: _buffered_count(consumer) == messages - 1)
+        send_commands(url, b"urgent")
+        wait_until(lambda: sizes == [1, messages])
+        assert consumer._gathers_until - consumer._taken_at == pytest.approx(interval_seconds)
+
+
 def test_marked_messages_are_gathered_until_an_unmarked_one_arrives(url: str) -> None:
     batches: list[list[bytes]] = []
 
@@ -264,7 +282,7 @@ def test_marked_messages_are_gathered_until_an_unmarked_one_arrives(url: str) ->
         batches.append([delivery.body for delivery in deliveries])
 
     harness = WorkerHarness(url, threads=2, batch_bound=100)
-    harness.broker.gather("escrow.hold", 3_600, only_marked=True)
+    harness.broker.gather("escrow.hold", Gathering(3_600, 3_600, only_marked=True))
     with harness.on("escrow.hold", note, actor_name="hold_funds"):
         (consumer,) = harness.broker._consumers.values()
         send_commands(url, b"1", headers={BACKGROUND_HEADER: True})
