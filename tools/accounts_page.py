@@ -1,35 +1,14 @@
 """`python -m tools.accounts_page`: generate docs/reference/accounts.md from the ledger's docstrings."""
 
-import ast
 import inspect
 from pathlib import Path
 
 from ledger.accounts import ASSET_KINDS, SELLER_KINDS, AccountKind
 from ledger.postings import ACCOUNTS_OF, PostingKind
+from tools.enum_docstrings import describe_members
 from tools.generated_table import table, with_generated
 
 PAGE = Path(__file__).parents[1] / "docs/reference/accounts.md"
-
-
-def describe_members(source: str) -> dict[str, str]:
-    """
-    Return the docstring below each member of an enum, by the member's name.
-
-    Raises:
-        ValueError: a member has no docstring.
-    """
-    [enum] = [node for node in ast.parse(source).body if isinstance(node, ast.ClassDef)]
-    descriptions = {}
-    for statement, following in zip(enum.body, [*enum.body[1:], None], strict=True):
-        if not isinstance(statement, ast.Assign):
-            continue
-        name = ast.unparse(statement.targets[0])
-        match following:
-            case ast.Expr(value=ast.Constant(value=str(description))):
-                descriptions[name] = description
-            case _:
-                raise ValueError(f"{enum.name}.{name} has no description: write a docstring below it")
-    return descriptions
 
 
 def with_accounts(page: str) -> str:

@@ -1,9 +1,7 @@
 """`python -m tools.contract_pages`: generate the schemas, examples, events, reasons and routes in docs/."""
 
-import ast
 import inspect
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
 from pathlib import Path
 
 from holdfast.cli.contract_files import contract_files
@@ -21,6 +19,7 @@ from holdfast.gateway.routes import (
 from schemas.event_data import SHOP_SCOPES, EventData
 from schemas.reasons import Reason
 from schemas.seller_link_requested import SellerLinkRequested
+from tools.enum_docstrings import describe_members
 from tools.generated_table import table, with_generated
 
 DOCS = Path(__file__).parents[1] / "docs"
@@ -29,15 +28,10 @@ REFERENCE = "reference/"
 
 def with_reasons(page: str) -> str:
     """Return the page with a row for each `Reason`, from the two paragraphs below that member."""
-    [enum] = ast.parse(inspect.getsource(Reason)).body
-    texts = {
-        ast.literal_eval(member.value): ast.literal_eval(text.value)
-        for member, text in pairwise(ast.iter_child_nodes(enum))
-        if isinstance(member, ast.Assign) and isinstance(text, ast.Expr)
-    }
+    texts = describe_members(inspect.getsource(Reason))
     rows = []
     for reason in sorted(Reason):
-        meaning, _, action = texts.get(reason, "").partition("\n\n")
+        meaning, _, action = texts[reason.name].partition("\n\n")
         if not action.strip():
             raise ValueError(f"Reason.{reason.name} must say what it means, and what the shop should do")
         rows.append((f"`{reason}`", meaning, action))

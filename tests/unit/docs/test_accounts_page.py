@@ -6,7 +6,8 @@ import pytest
 
 from ledger.accounts import ASSET_KINDS, SELLER_KINDS, AccountKind
 from ledger.postings import ACCOUNTS_OF
-from tools.accounts_page import PAGE, describe_members, with_accounts
+from tools.accounts_page import PAGE, with_accounts
+from tools.enum_docstrings import describe_members
 
 
 def test_page_is_up_to_date():
