@@ -25,8 +25,11 @@ async def until(condition, what, promise=Promise.EVERYONE):
     """Return the condition's first true result. `what` is the expectation, or a function that words it."""
     deadline = time.monotonic() + timeout_seconds
     is_query = inspect.iscoroutinefunction(condition)
-    while not (result := await condition() if is_query else condition()):
-        if time.monotonic() > deadline:
+    while True:
+        # An attempt may take long, and bring about what the next one needs.
+        is_last_attempt = time.monotonic() > deadline
+        if result := await condition() if is_query else condition():
+            return result
+        if is_last_attempt:
             raise Broken(promise, f"waited in vain: {what() if callable(what) else what}")
         await asyncio.sleep(1.0 if is_query else 0.1)
-    return result
