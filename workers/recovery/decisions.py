@@ -6,11 +6,12 @@ listed here, one decision per line.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from enum import StrEnum
 
 from accounting.amounts import money
+from ledger.states import EndVerdict
 from workers.escrow.disputes.operator_decisions import repeat_command, repeat_correction_command
 from workers.ordering.lost_decision_store import OperatorDecision, RefundCorrection
 from workers.payout.instructions import BankStatus, ListedTransfer
@@ -48,10 +49,13 @@ class Decision:
     remedy: str
 
 
-# Refund-only states: failed at the bank; failed, perhaps without the bank recording it; paid another way.
+# Refund-only states: failed at the bank; paid another way.
 GIVEN_UP = "given_up"
-ABANDONED = "abandoned"
 SETTLED_BY_HAND = "settled_by_hand"
+# Failed, perhaps without the bank recording it.
+ABANDONED = "abandoned"
+# Operators resolved it as paid, because the bank's interface reported no outcome.
+RESOLVED_AS_PAID = "resolved_as_paid"
 # Operators matched its return, so the connector has not recognised it.
 RETURN_MATCHED = "return_matched"
 # A withdrawal that waits for the recovery; nothing is reserved for it.
@@ -63,8 +67,7 @@ class KnownTransfer:
     """
     A payout or refund as recorded in the database, even if not yet sent to the bank; minor units.
 
-    `state` is the transfer's if there is one, else the withdrawal's or refund's; or `GIVEN_UP`, `ABANDONED`
-    or `SETTLED_BY_HAND`.
+    `state` is the transfer's if there is one, else the withdrawal's or refund's, or a constant above.
     """
 
     end_to_end_id: str
@@ -100,7 +103,7 @@ class UnknownDebit:
 # States in which the bank may not know the transfer: unsent, or uncertain and to be queried and resent.
 _NOT_AT_BANK = frozenset(
     {"checking", "pending", "proposed", "ready", "waiting", "rejected", "sending", "unknown", SETTLED_BY_HAND}
-    | {"cancelled", ABANDONED, SET_ASIDE}
+    | {"cancelled", ABANDONED, RESOLVED_AS_PAID, SET_ASIDE}
 )
 # The bank statuses consistent with each final state. Open states catch up with the bank automatically.
 _NOTHING_LEFT = frozenset({BankStatus.REJECTED, BankStatus.RETURNED})
@@ -108,6 +111,7 @@ _CONSISTENT_STATUSES: Mapping[str, frozenset[BankStatus]] = {
     "settled": frozenset({BankStatus.SETTLED, BankStatus.RETURNED}),
     "returned": frozenset({BankStatus.RETURNED}),
     RETURN_MATCHED: frozenset({BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED}),
+    RESOLVED_AS_PAID: frozenset({BankStatus.PENDING, BankStatus.SETTLED, BankStatus.RETURNED}),
     "failed": frozenset({BankStatus.REJECTED}),
     GIVEN_UP: _NOTHING_LEFT,
     ABANDONED: _NOTHING_LEFT,
@@ -168,18 +172,17 @@ _ASK_FOR_AMOUNT = (
     " payouts with `holdfast seller freeze` until the difference is settled. Only then override this finding"
 )
 _ASK_FOR_OUTCOME = (
-    "keep payouts stopped, and ask the bank whether it has paid. If it confirms Holdfast's state, as for a"
-    " transfer that operators have resolved, override this finding. Otherwise tell the shop, because the"
-    " payee can be paid twice or never. If the bank has made a payout that Holdfast shows as failed or"
-    " returned, stop that seller's payouts with `holdfast seller freeze` until that is settled. Only then"
-    " override this finding"
+    "keep payouts stopped, and ask the bank whether it has paid. If it confirms Holdfast's state, override"
+    " this finding. Otherwise tell the shop, because the payee can be paid twice or never. If the bank has"
+    " made a payout that Holdfast shows as failed, abandoned or returned, stop that seller's payouts with"
+    " `holdfast seller freeze` until that is settled. Only then override this finding"
 )
 _CHECK_BANK = (
     "check that HOLDFAST_BANK_URL names this installation's bank, and that a connector still has its earlier"
     " database and folder `kept`. Then run `holdfast recover report` again. If the transfer is still missing,"
     " keep payouts stopped, and ask the bank whether it has paid. Record the answer for an open transfer with"
-    " `holdfast withdrawal resolve` or `holdfast refund resolve`. A resolved transfer stays listed, so"
-    " override this finding once Holdfast's state agrees with the bank's answer"
+    " `holdfast withdrawal resolve` or `holdfast refund resolve`. For a final one, override this finding once"
+    " Holdfast's state agrees with the bank's answer"
 )
 CHARGE_LOST_PAYMENT = (
     "If the bank has rejected the lost payment, only fail the newer transfer. Otherwise: (a) pay that amount"
@@ -192,6 +195,15 @@ CHARGE_LOST_PAYMENT = (
     " newer request was rejected, skip (c), and add --no-payout in (d). Refunds, returns and shops' payouts"
     " have their own `resolve`; pay a failed refund with `holdfast refund retry`"
 )
+
+
+def with_resolution(transfer: KnownTransfer, verdict: EndVerdict | None) -> KnownTransfer:
+    """Mark a transfer whose state rests on operators' resolution, so that the bank need not list it."""
+    if verdict is EndVerdict.MADE and transfer.state == "settled":
+        return replace(transfer, state=RESOLVED_AS_PAID)
+    if verdict is EndVerdict.NOT_MADE and transfer.state in {"failed", GIVEN_UP}:
+        return replace(transfer, state=ABANDONED)
+    return transfer
 
 
 def compare_transfers(

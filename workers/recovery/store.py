@@ -14,9 +14,10 @@ from accounting.reconciliation.manual_refund_store import MANUAL_REFUND_IDS
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
-from infra.postgres.tables import refunds, withdrawals
+from infra.postgres.tables import ended_instructions, refunds, withdrawals
 from ledger.ids import derive_id, refund_attempt_id, refund_part_id
 from ledger.postings import PostingKind
+from ledger.states import EndVerdict
 from workers.ordering.recovery_store import is_in_recovery_sql
 from workers.recovery.decisions import (
     ABANDONED,
@@ -26,6 +27,7 @@ from workers.recovery.decisions import (
     SETTLED_BY_HAND,
     KnownTransfer,
     OpenCredit,
+    with_resolution,
 )
 
 _MATCHED_RETURNS = """
@@ -37,6 +39,8 @@ _MATCHED_RETURNS = """
 
 def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
     matched = set(connection.scalars(text(_MATCHED_RETURNS)))
+    resolutions = select(ended_instructions.c.end_to_end_id, ended_instructions.c.verdict)
+    verdicts = {row.end_to_end_id: EndVerdict(row.verdict) for row in connection.execute(resolutions)}
     known = [
         KnownTransfer(row.end_to_end_id, row.state, row.amount_minor, row.currency)
         for row in connection.execute(
@@ -63,6 +67,7 @@ def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
             """)
         )
     ] + _find_refund_attempts(connection)
+    known = [with_resolution(transfer, verdicts.get(transfer.end_to_end_id)) for transfer in known]
     return [
         replace(transfer, state=RETURN_MATCHED) if transfer.end_to_end_id in matched else transfer
         for transfer in known

@@ -32,7 +32,10 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness, ask_about_ended
 from tests.workflow_support.shop_books import assert_books_agree
 from workers.payment.statement_entries.suspense import combine_credits
+from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.refunds.sending_back import send_credit_back
+from workers.recovery.decisions import compare_transfers
+from workers.recovery.store import find_known_transfers
 
 HarnessFactory = Callable[[ScriptedBank], Harness]
 MADE = EndVerdict.MADE
@@ -129,6 +132,32 @@ def test_payout_resolved_as_not_made_restores_the_balance(an_unknown_payout: Unk
     assert (payout.state, payout.money) == ("failed", {"available": 10_000})
     assert_books_hold(payout.harness)
     assert_books_agree(payout.harness.engine, payout.platform.shop)
+
+
+def recovery_findings(harness: Harness, status: BankStatus | None = None) -> list[str]:
+    """Return what a recovery finds if the bank lists the only transfer with this status, or not at all."""
+    bank: Any = harness.bank
+    [sent] = bank.submitted
+    listed = (
+        [ListedTransfer(1, sent.end_to_end_id, status, sent.amount_minor, sent.currency)] if status else []
+    )
+    with harness.engine.connect() as connection:
+        findings = compare_transfers(find_known_transfers(connection), listed)
+    return [finding.what for finding in findings if finding.subject == sent.end_to_end_id]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "agreeing", "contradicting"),
+    [(MADE, BankStatus.PENDING, BankStatus.REJECTED), (NOT_MADE, BankStatus.REJECTED, BankStatus.PENDING)],
+)
+def test_recovery_reports_a_resolved_payout_only_if_the_bank_contradicts_it(
+    an_unknown_payout: Unknown, verdict: EndVerdict, agreeing: BankStatus, contradicting: BankStatus
+) -> None:
+    payout = an_unknown_payout()
+    payout.end(verdict)
+    assert recovery_findings(payout.harness) == []
+    assert recovery_findings(payout.harness, agreeing) == []
+    assert recovery_findings(payout.harness, contradicting) == ["transfer_ended_otherwise"]
 
 
 def test_manual_resolution_is_refused_until_a_payouts_status_has_been_unknown_long_enough(
@@ -277,6 +306,7 @@ def test_manually_resolved_refund_follows_a_later_bank_status(
     shop, refund_id = a_refund(harness)
     end(harness, shop, refund_id, verdict)
     assert refund_of(harness, shop) == first
+    assert recovery_findings(harness) == []
     for _ in range(2):
         ask_about_ended(harness)
     assert refund_of(harness, shop) == then
