@@ -39,9 +39,9 @@ _MATCHED_WITHIN: Final = timedelta(hours=1)
 _DAY: Final = timedelta(days=1)
 
 # An entry that is booked further away can arrive on the wrong side of the day's end only if it is delayed, or
-# its statement is. That ignores two errors of a bank, either of which would change a final period: a
-# statement that lists an entry which was booked and reported more than the usual delay before its first day,
-# and one that gains an entry after it has closed and that delay has passed.
+# its statement is. One that was reported in time, and then waited longer for its statement, is found among
+# the open postings of `_RECONCILED`. One that is booked after these days, and names a statement that closed
+# in time, is ignored: the period was final without it.
 _ENTRIES_AROUND_DAY: Final = first_and_last_entries_sql(
     f"CAST(:day AS date) - {USUAL_DELAY_DAYS}", f"CAST(:day AS date) + {2 * USUAL_DELAY_DAYS}"
 )
@@ -80,7 +80,7 @@ _CANDIDATES: Final = f"""
         UNION ALL
         SELECT carried.* FROM reconciled, json_array_elements_text(open_postings) AS id
         CROSS JOIN LATERAL (SELECT * FROM postings WHERE posting_id = CAST(id AS uuid) {FENCE}) AS carried
-        WHERE booked_at < least(since, {_FIRST_LATER}) AND {MAY_PRECEDE_ENTRY}
+        WHERE booked_at < least(since, {_FIRST_LATER})
         UNION ALL
         {_EARLY_POSTINGS} AND account IS NULL AND {_FIRST_LATER} < :end
     ) AS postings

@@ -24,6 +24,7 @@ from tests.workflow_support.events import credit_requested, refund_requested, st
 from tests.workflow_support.hledger import Hledger, as_in_hledger
 from tests.workflow_support.shop_costs import allow_costs
 from tests.workflow_support.shops import HandlerShop
+from workers.payment.statement_entries.store import close_statements
 
 __all__ = ["broker_url"]
 
@@ -80,6 +81,10 @@ class Month:
         self.shop.harness.send_bank_events(
             statement_closed(statement_data(self.account, str(day), *amounts, **named))
         )
+
+    def close_statements(self):
+        with self.shop.harness.engine.begin() as connection:
+            close_statements(connection)
 
     def record(self, day):
         """Store the day's checks, as the relay does."""
@@ -229,6 +234,24 @@ def test_entry_that_comes_months_late_counts_on_its_statements_day(cli, harness,
     month.entry(LAST, 10_000, order["bank_reference"], booked_at=f"{booked_on}T09:00:00Z")
     month.statement(LAST, 0, 10_000)
     assert month.trial_balance()[1] == {"bank_cash": 100, "held": -100}
+
+
+def test_entry_that_waits_months_for_its_statement_counts_on_that_day(cli, harness, at, monkeypatch):
+    # A record ends before its transaction's time, which the stepped clock does not move.
+    monkeypatch.setattr("accounting.reconciliation.store.COMMITTED_WITHIN", -1_000 * DAY)
+    month = Month(cli, harness, "HUF")
+    order = month.shop.order(10_000)
+    listed_on = LAST + 50 * DAY
+    month.entry(listed_on, 10_000, order["bank_reference"], booked_at=f"{LAST}T09:00:00Z")
+    at(FIRST, 6)
+    month.statement(LAST, 0)
+    month.close_statements()
+    month.record(LAST)
+    at(listed_on + DAY, 6)
+    month.statement(listed_on, 0, 10_000)
+    month.close_statements()
+    assert month.trial_balance(listed_on - DAY)[1] == {"incoming": 100, "held": -100}
+    assert month.trial_balance(listed_on)[1] == {"bank_cash": 100, "held": -100}
 
 
 def test_period_stays_provisional_until_a_bank_statement_dates_its_intraday_entry(cli, harness, at):
