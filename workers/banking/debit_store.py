@@ -12,7 +12,7 @@ from banks.iso20022.statements.decision_store import SUPPLEMENT_MARK
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 
-_DEBIT: Final = "l.statement_line, l.account, l.currency, l.amount_minor, l.named_file"
+_DEBIT: Final = "l.statement_line, l.account, l.currency, l.amount_minor, l.named_file, l.end_to_end_id"
 _LINE: Final = """statement_line, is_credit, kind, account, currency, amount_minor, booked_on, statement_id,
                   end_to_end_id, named_file"""
 _IN_SUSPENSE: Final = f"""

@@ -39,6 +39,8 @@ class UnexplainedDebit:
     # None until Holdfast has booked it into suspense.
     received_at: datetime | None
     named_file: str | None
+    # It may be the id of one of our payments, if that has another amount.
+    end_to_end_id: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

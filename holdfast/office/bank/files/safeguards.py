@@ -11,7 +11,7 @@ from accounting.amounts import money
 from accounting.errors import CommandFailed, NotYet
 from banks.iso20022.calendar_store import find_days_by_hand, find_paying_calendar
 from banks.iso20022.payments.file_store import FilePayment, SentFile
-from banks.iso20022.payments.fitting_debits import FittingFile, find_fitting_files
+from banks.iso20022.payments.fitting_debits import FittingFile, UnexplainedDebit, find_fitting_files
 from banks.iso20022.payments.lapsing import WAITING_BUSINESS_DAYS, first_day_to_cancel
 from banks.iso20022.statements.coverage import find_missing_statement
 from banks.iso20022.statements.decision_store import find_waiting_assignments
@@ -53,6 +53,7 @@ def require_no_debit(
     debits = [
         debit for debit in debits if debit.currency == file.currency and debit.statement_line not in explained
     ]
+    _require_no_other_amount(debits, payments)
     fitting = find_fitting_files(connection, debits, with_ended=False)
     total_minor = sum(payment["amount"] for payment in payments)
     for debit in debits:
@@ -70,6 +71,19 @@ def require_no_debit(
             " some of its payments; see `holdfast suspense list --kind debit`"
         )
     return None
+
+
+def _require_no_other_amount(debits: Sequence[UnexplainedDebit], payments: Sequence[FilePayment]) -> None:
+    """Refuse while a debit has the id of one of these payments, which it has not settled."""
+    amounts_minor = {payment["end_to_end_id"]: payment["amount"] for payment in payments}
+    for debit in debits:
+        if amount_minor := amounts_minor.get(debit.end_to_end_id or ""):
+            raise CommandFailed(
+                f"the debit {debit.statement_line} of {money(debit.amount_minor, debit.currency)} has the id"
+                f" of payment {debit.end_to_end_id} of {money(amount_minor, debit.currency)}, so its payee"
+                " could be paid twice. Ask the bank what it paid, and"
+                ' see "A debit has another amount" in the runbook'
+            )
 
 
 def _covers(fit: FittingFile, payments: Sequence[FilePayment]) -> bool:

@@ -121,6 +121,24 @@ def test_late_debit_settles_the_cancelled_payment_and_not_the_rejected_one(marke
     assert market.reconciles(day)
 
 
+def test_payment_that_is_debited_with_another_amount_is_paid_once(market, file):
+    first, second = market.payments(file)
+    market.end_day(debit(1_050, end_to_end_id=first), debit(2_000, end_to_end_id=second))
+    market.end_days(3)
+    left_out = ("bank", "files", "left-out", file, "--payment", first, *EVIDENCE)
+    for command in (cancel(file), left_out):
+        assert "A debit has another amount" in market.refusal(*command)
+
+    [entry] = market.debits_in_suspense()
+    seller = ("--shop", market.shop.id, "--seller", "s-a")
+    market.succeed("book", "write-off", "haus", entry["statement_line"])
+    market.succeed("clawback", "add", *seller, "--id", first, "--amount", "10.00 EUR")
+    market.succeed(*cancel(file))
+    market.run_connector()
+    assert market.available() == {"a": SALES - 1_000, "b": SALES - 2_000}
+    assert market.reconciles(market.end_day())
+
+
 def test_debit_of_a_rejected_payment_is_not_charged_to_the_seller(market, file):
     market.answer(file, "RJCT")
     market.end_day(debit(1_000, end_to_end_id=market.payments(file)[0]))
