@@ -39,6 +39,7 @@ from workers.recovery.high_water_store import (
     write_mark,
 )
 from workers.recovery.outage_detection import Outage, notice_lasting_outage, notice_outage
+from workers.recovery.release_pauses import pause_for_lost_broker
 from workers.recovery.stream_gaps import NO_GAP, RECOVERY, Gap, span_unprocessed
 
 log = structlog.get_logger(__name__)
@@ -63,6 +64,7 @@ class HighWater:
         self._identity = Identity()
         self._checked_on: tuple[datetime, int] | None = None
         self._is_deaf = False
+        self._was_stream_empty = False
         self._connections = 0
         self._connected_at = NO_GAP.until
         self.gap: Gap | None = None
@@ -111,6 +113,8 @@ class HighWater:
             has_failed = self._has_failed or self._connections != self._stream.connections
             self._update_gap(connection)
             loss = self._check(connection, server)
+            if self._was_stream_empty and loss is None:
+                pause_for_lost_broker(connection)
             last = find_last_checkpoint(connection)
             mark = write_mark(connection, server, self._identity, self.gap)
             outage = notice_outage(
@@ -118,6 +122,7 @@ class HighWater:
             )
         self._unchecked.clear()
         self._has_failed = False
+        self._was_stream_empty = False
         _log_outage(outage)
         if server.run != self._checked_on and mark.lsn is None:
             log.warning("wal_position_refused", effect="a data loss is still detected, but with less detail")
@@ -134,11 +139,15 @@ class HighWater:
         self._publish(mark)
 
     def _listen(self) -> bool:
+        connections = self._stream.connections
         try:
             bodies = self._stream.read()
         except MarksUnavailable as error:
             self._log_once(error)
             return False
+        if self._stream.connections != connections:
+            # A new connection reads all that the stream has.
+            self._was_stream_empty = not bodies
         for body in bodies:
             try:
                 mark = decode_mark(body)

@@ -12,18 +12,29 @@ lost resumption, only the releases that were already made are repeated. Both are
 checkpoints, which cover about twenty minutes; after an older resumption, all those holds wait.
 """
 
+from datetime import timedelta
 from typing import Final
 
 from sqlalchemy import Connection
 
 from workers.escrow.interruptions.reminders import remind_of_pause
 from workers.escrow.interruptions.store import pause_for_data_loss
+from workers.recovery.high_water_store import find_newest
 
 _UNTIL: Final = "shops have resent their events"
+# A checkpoint is published after its commit, so a new installation's stream may lack the first few.
+_PUBLISHED_WITHIN: Final = timedelta(minutes=1)
 
 
 def pause_for_incomplete_replay(connection: Connection, replay_id: int) -> None:
     pause_for_data_loss(connection, why=f"replay {replay_id} may lack disputes and refunds")
+
+
+def pause_for_lost_broker(connection: Connection) -> None:
+    """Pause releases if an empty stream should have had checkpoints: the broker has lost its queues too."""
+    newest = find_newest(connection)
+    if newest is not None and find_newest(connection, before=newest.at - _PUBLISHED_WITHIN) is not None:
+        pause_for_data_loss(connection, why="the broker has lost its data, and may have held disputes")
 
 
 def remind_of_releases(connection: Connection) -> list[str]:

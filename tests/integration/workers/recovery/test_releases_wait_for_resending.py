@@ -10,6 +10,8 @@ from accounting.journal.postings import SellerCurrency
 from holdfast.office.orders.release_commands import PauseReleases, ResumeReleases
 from holdfast.office.repair.commands import DeclareDataLoss, RequestReplay
 from infra.postgres.roles import grant_roles, role_name
+from infra.rabbitmq.topology import MARKS_STREAM
+from tests.integration.command_support.broker_access import channel
 from tests.integration.workers.escrow.disputes.dispute_support import disputed, resolved
 from tests.integration.workers.recovery.database_copies import declare_marks, losses
 from tests.workflow_support.commands import execute
@@ -62,6 +64,21 @@ class Restored:
 
     def lose_a_gap(self):
         self.fail_over(has_gap=True)
+
+    def reconnect(self, *, is_broker_lost=False, has_restarted=True):
+        """Have a relay connect again, after two minutes of checkpoints."""
+        relay = self._copies.relay(self.engine)
+        relay.compare_and_mark()
+        self.harness.execute("UPDATE high_water_marks SET at = at - interval '2 minutes'")
+        relay.compare_and_mark()
+        self.harness.execute("DELETE FROM outages")
+        relay._stream.close()
+        if is_broker_lost:
+            with channel(self._copies._broker_url) as open_channel:
+                open_channel.queue_delete(MARKS_STREAM)
+            declare_marks(self._copies._broker_url)
+        (self._copies.relay(self.engine) if has_restarted else relay).compare_and_mark()
+        assert losses(self.engine) == []
 
     def declare(self):
         declared = execute(self.harness, DeclareDataLoss(since=self.since, why="a snapshot"))
@@ -116,6 +133,15 @@ def test_resent_dispute_finds_its_money_held(restored, steps):
     assert restored.release() == 0
     restored.resume_and_wait()
     assert restored.release() == 54_00
+
+
+@pytest.mark.parametrize(
+    ("is_broker_lost", "has_restarted", "seller_gets"),
+    [(True, True, 0), (True, False, 0), (False, True, 90_00)],
+)
+def test_broker_that_comes_back_empty_pauses_releases(restored, is_broker_lost, has_restarted, seller_gets):
+    restored.reconnect(is_broker_lost=is_broker_lost, has_restarted=has_restarted)
+    assert restored.release() == seller_gets
 
 
 def test_loss_that_a_replay_can_repeat_pauses_no_release(restored):
