@@ -130,11 +130,11 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     # Workers pause payouts for a payment that may be wrong, and the relay when money is missing.
     "payout_pauses": Safeguard(routine="before IS NULL AND after ->> 'paused_by' = 'holdfast'"),
     "shortfall_pauses": Safeguard(routine="before IS NULL AND after ->> 'paused_by' = 'holdfast'"),
-    # A data loss pauses releases, or extends the open pause.
+    # The relay pauses releases for a data loss or an expired key. A data loss extends an open pause.
     "release_pauses": Safeguard(
-        routine=f"""after ->> 'data_loss_at' IS NOT NULL AND CASE
+        routine=f"""CASE
             WHEN before IS NULL THEN after ->> 'paused_by' = 'holdfast'
-            ELSE {_only_changed("data_loss_at")} END"""
+            ELSE after ->> 'data_loss_at' IS NOT NULL AND {_only_changed("data_loss_at")} END"""
     ),
     # The payout worker records operators' cancellation at the connector when the bank pays all the same.
     "ended_instructions": Safeguard(

@@ -16,6 +16,7 @@ from accounting.reconciliation.reversal_store import is_open_reversal_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT, is_unmatched_credit_sql
 from workers.escrow.holds.release_conditions_store import is_early_notice_sql
+from workers.escrow.interruptions.store import EXPIRED_KEYS_SQL
 
 
 def _any(table: str, condition: str = "true") -> str:
@@ -72,6 +73,7 @@ UNMATCHED_ENTRIES: Final = _either(_UNMATCHED_CREDITS, _any("bank_debits", IS_OP
 RESOLVED_TRANSFERS: Final = _any("ended_instructions")
 REPEATED_REQUESTS: Final = _any("asked_again")
 OPEN_STATEMENTS: Final = _any("bank_statements", "closed_at IS NULL")
+EXPIRED_KEYS: Final = f"EXISTS (SELECT FROM {EXPIRED_KEYS_SQL})"
 UNPAID_ORDERS_OR_CREDITS: Final = _either(
     _any("payments", is_awaited_sql("payments")),
     _UNMATCHED_CREDITS,

@@ -51,6 +51,7 @@ from workers.escrow.holds.exposure_store import count_released_without_credit, f
 from workers.escrow.holds.missing_deliveries import report_overdue_deliveries
 from workers.escrow.holds.provider_fee_store import find_to_retry
 from workers.escrow.holds.store import try_mark_rescheduled
+from workers.escrow.interruptions.store import pause_for_expired_keys
 from workers.escrow.notices.store import find_orders_to_update
 from workers.messages import (
     CheckCreditReturn,
@@ -465,7 +466,12 @@ def _close_statements(work: UnitOfWork, _scan: Round) -> None:
     close_statements(work.connection)
 
 
+def _pause_for_expired_keys(work: UnitOfWork, _scan: Round) -> None:
+    pause_for_expired_keys(work.connection)
+
+
 JOBS: Final = (
+    ScanPart("expired_keys", None, open_work.EXPIRED_KEYS, _pause_for_expired_keys),
     ScanPart("payments", ESCROW_HOLD, open_work.UNCHECKED_PAYMENTS, _resume_payments, "unheld_payments"),
     ScanPart(
         "holds",

@@ -28,6 +28,10 @@ OUTAGE_DELAY_SQL: Final = f"""
            (SELECT count(*) FROM recent WHERE wait && span) AS outages
     FROM unnest((SELECT range_agg(wait) FROM recent)) AS span WHERE span @> statement_timestamp()
 """
+# The keys for `orders` that have just expired. A shop whose keys ended long ago has stopped trading.
+EXPIRED_KEYS_SQL: Final = """
+    sender_keys AS k WHERE k.sender_kind = 'shop' AND 'orders' = ANY(k.scopes) AND k.revoked_at IS NULL
+        AND k.not_after BETWEEN statement_timestamp() - interval '7 days' AND statement_timestamp()"""
 
 
 def due_at_sql(hold: str) -> str:
@@ -142,6 +146,27 @@ def pause_for_data_loss(connection: Connection, *, why: str) -> None:
             ON CONFLICT (shop_id) WHERE resumed_at IS NULL DO UPDATE SET data_loss_at = excluded.data_loss_at
         """),
         {"why": why},
+    )
+
+
+def pause_for_expired_keys(connection: Connection) -> None:
+    """Pause the releases of each shop that cannot dispute since its last key expired; once for each key."""
+    connection.execute(
+        text(f"""
+            INSERT INTO release_pauses (shop_id, paused_at, paused_by, reason)
+            SELECT DISTINCT k.sender_id, statement_timestamp(), 'holdfast', 'its last key for orders expired'
+            FROM {EXPIRED_KEYS_SQL}
+              AND NOT EXISTS (
+                  SELECT FROM sender_keys AS other
+                  WHERE (other.sender_kind, other.sender_id) = ('shop', k.sender_id)
+                    AND 'orders' = ANY(other.scopes) AND other.revoked_at IS NULL
+                    AND other.not_before <= statement_timestamp()
+                    AND coalesce(other.not_after, 'infinity') > statement_timestamp())
+              AND NOT EXISTS (
+                  SELECT FROM release_pauses AS p
+                  WHERE p.shop_id = k.sender_id AND coalesce(p.resumed_at, 'infinity') >= k.not_after)
+            ON CONFLICT DO NOTHING
+        """)
     )
 
 

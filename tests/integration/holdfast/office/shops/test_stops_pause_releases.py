@@ -12,6 +12,7 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.events import refund_requested
 from tests.workflow_support.races import while_paused
 from tests.workflow_support.shops import HandlerShop
+from workers.relay.reconciler import sweep
 
 pytestmark = pytest.mark.usefixtures("clock")
 
@@ -119,6 +120,27 @@ def test_only_revoking_the_last_valid_orders_key_pauses_releases(
     revoke(shop, add_key(shop, revoked_scope))
     wait(days=4)
     assert shop.has("s-1") == seller_gets
+
+
+def scan(harness):
+    sweep(harness.transactions, grace_seconds=1e9, queue_depth=lambda _queue: 1)
+
+
+@pytest.mark.parametrize(("successor_valid_days", "seller_gets"), [((-1, 99), 90_00), ((9, 99), 0)])
+def test_expiry_of_the_last_orders_key_pauses_releases_once(
+    harness, shop, order, wait, *, successor_valid_days, seller_gets
+):
+    add_key(shop, "orders", valid_days=(-1, 1))
+    add_key(shop, "orders", valid_days=successor_valid_days)
+    wait(days=2)
+    scan(harness)
+    wait(days=4)
+    assert shop.has("s-1") == seller_gets
+    if not seller_gets:
+        shop.command(ResumeReleases(shop=shop.id, why="its buyers are content"))
+        scan(harness)
+        wait(days=6)
+        assert shop.has("s-1") == 90_00
 
 
 def test_revoking_the_last_two_keys_at_once_pauses_releases(engine, shop, order, wait):
