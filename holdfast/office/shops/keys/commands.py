@@ -29,6 +29,8 @@ from workers.escrow.interruptions.store import pause_releases
 from workers.shops.store import ensure_bank
 
 _WITH_VAULT: Final = Resource.DATABASE | Resource.VAULT
+# Nobody has its private half, so an example that is run unchanged lets nobody sign.
+_EXAMPLE_KEY: Final = "MNLCALxx4sfwRdKXwfeD8KLkP+6OXz0a0WrrXM9s0Dg="
 _KeyArgument = Annotated[UUID, Argument("KEY_ID", "The key id, as `key list` shows it.")]
 
 
@@ -170,7 +172,7 @@ class AddShopKey(_AddKey, _OfShop):
     """Register a signing key. Several keys can be active at once, for rotation."""
 
     policy = Policy("shop key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
-    example = "acme --scope orders --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
+    example = f"acme --scope orders --ed25519 {_EXAMPLE_KEY}"
     button = "add the shop's key"
     review = Review(records=[read_shop])
     form = Form("Add a shop's signing key")
@@ -240,7 +242,7 @@ class AddBankKey(_AddKey, _OfBank):
     """Register a signing key, and the bank if it is new."""
 
     policy = Policy("bank key add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS, uses=_WITH_VAULT)
-    example = "house --ed25519 6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw="
+    example = f"house --ed25519 {_EXAMPLE_KEY}"
     button = "add the bank's key"
 
     @property

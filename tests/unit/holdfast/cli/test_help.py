@@ -1,6 +1,10 @@
 """What `--help` shows, and the names under which commands are stored."""
 
+import base64
 import re
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from holdfast.approvals.catalogue import all_policies
 from holdfast.cli import app as cli
@@ -21,6 +25,12 @@ def test_stored_name_leads_back_to_its_command():
 
 def test_approval_policies_of_renamed_commands_are_keyed_by_the_old_name():
     assert [name for name in all_policies() if released_name(name) != name] == []
+
+
+@pytest.mark.parametrize("command", ["shop key add", "bank key add"])
+def test_example_registers_no_key_whose_private_half_is_published(command, capsys):
+    published = Ed25519PrivateKey.from_private_bytes(bytes([7] * 32)).public_key().public_bytes_raw()
+    assert base64.b64encode(published).decode() not in help_of(command, capsys)
 
 
 def test_no_command_or_option_is_hidden():
