@@ -30,7 +30,7 @@ class Refused(HoldfastError):
 
 
 class InvalidData(HoldfastError, ValueError):
-    """The API refuses an event that violates its schema, and has not published it."""
+    """An event violates its schema, and was not published."""
 
 
 class Unavailable(HoldfastError):

@@ -11,11 +11,10 @@ from datetime import UTC, datetime
 import pika
 
 from holdfast_client.broker import Broker
-from holdfast_client.errors import Unavailable
+from holdfast_client.errors import InvalidData, Unavailable
 from holdfast_client.event_types import QUERIES, SUBJECTS
 from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath, check_shop_id
 from holdfast_client.lenient import Id, normalize, normalize_id, repair_dispute_reason
-from holdfast_client.outages import log
 from holdfast_client.references import derive_reference
 
 CONTENT_TYPE = "application/cloudevents+json"
@@ -106,7 +105,7 @@ class Sender:
 
     def publish(self, event: Outgoing, broker: Broker, deadline: float) -> str:
         """Return the event's id once the broker has confirmed it; raises as `Broker.run` does."""
-        _log_if_unanswerable(event)
+        _require_subject(event)
         properties = pika.BasicProperties(
             content_type=CONTENT_TYPE,
             delivery_mode=_PERSISTENT,
@@ -126,19 +125,14 @@ class Sender:
         return event.id
 
 
-def _log_if_unanswerable(event: Outgoing) -> None:
-    # Raising would block a shop's outbox at this event, and with it all later ones.
+def _require_subject(event: Outgoing) -> None:
+    """Refuse, as the API does, an event without the id that its answer would name."""
     if (field := SUBJECTS.get(event.type)) is None:
         return
     try:
         check_id(field, event.data.get(field))
     except ValueError as error:
-        log.error(
-            "%s %s will be quarantined and never answered: %s. Send a corrected event",
-            event.type,
-            event.id,
-            error,
-        )
+        raise InvalidData(f"{event.type} {event.id} was not sent: {error}. Send a corrected event") from None
 
 
 def check_id(name: str, given: object) -> str:

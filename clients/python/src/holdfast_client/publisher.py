@@ -182,9 +182,8 @@ class Publisher:
         """
         Publish an event; return its id once the broker has confirmed it. The answer goes to your handler.
 
-        Over AMQP, no answer comes if Holdfast does not accept the key, which the broker cannot know. Nor does
-        one come if the id that it would name, such as `order_id`, is missing or malformed; that is logged as
-        an error. Over HTTPS, the API checks both, and this raises instead.
+        Over AMQP, no answer comes if Holdfast does not accept the key, which the broker cannot know. Over
+        HTTPS, this raises `Refused` instead.
 
         Args:
             type_: an inbound event type, such as `order.paid`.
@@ -195,7 +194,8 @@ class Publisher:
         Raises:
             ValueError: the event is too large, has a malformed `event_id` or a secret in `data`, or lacks a
                 `bank_reference` that cannot be derived.
-            InvalidData: only over HTTPS: the event violates its schema, so no answer will come.
+            InvalidData: the event violates its schema, so no answer will come. Over AMQP, this checks only
+                the id that the answer would name, such as `order_id`.
             Refused: the broker does not let this user publish it, or the API does not accept the key.
             Unavailable: there was no confirmation in time.
         """

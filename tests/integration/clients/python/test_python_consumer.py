@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from holdfast_client import Consumer, Publisher, Refused, SigningKey
+from holdfast_client import Consumer, InvalidData, Publisher, Refused, SigningKey
 from holdfast_client.events import parse_events
 from holdfast_client.subscription import Subscription
 from infra.rabbitmq.access import shop_user
@@ -298,17 +298,23 @@ def test_publisher_that_lost_its_idle_connection_reconnects_and_closes_without_l
         assert channel.queue_declare("orders", passive=True).method.message_count == 3
 
 
-def test_publisher_logs_ids_that_holdfast_would_quarantine_but_still_sends(queue, caplog):
-    ids = ("Köln-1", None, "x" * 65, "", "o-1\n", True, 1.0, "x" * 64, 17, uuid.uuid4())
+def test_publisher_refuses_exactly_the_ids_that_holdfast_would_quarantine(queue):
+    models = [model for model in INBOUND.values() if model.SCOPE]
+    unusable_ids = ("Köln-1", None, "x" * 65, "", "o-1\n", True, 1.0)
     with Publisher.from_file(queue.file) as publisher, queue.channel() as channel:
-        for model, id_ in product([model for model in INBOUND.values() if model.SCOPE], ids):
-            caplog.clear()
-            publisher.publish(model.TYPE, {model.SUBJECT: id_, "bank_reference": "R"}, event_id="e-1")
+        for model, id_ in product(models, ("x" * 64, 17, uuid.uuid4())):
+            publisher.publish(model.TYPE, {model.SUBJECT: id_, "bank_reference": "R"})
             *_, body = channel.basic_get("orders", auto_ack=True)
-            is_quarantined = validate_data(model.TYPE, json.loads(body)["data"]).subject_id is None
-            errors = [record.getMessage() for record in caplog.records if record.levelno == logging.ERROR]
-            assert len(errors) == is_quarantined, (model.TYPE, id_)
-            assert all("e-1" in error and f"{model.SUBJECT} must have 1 to 64" in error for error in errors)
+            assert validate_data(model.TYPE, json.loads(body)["data"]).subject_id is not None
+        for model, id_ in product(models, unusable_ids):
+            data = {model.SUBJECT: id_, "bank_reference": "R"}
+            assert validate_data(model.TYPE, data).subject_id is None
+            if id_ is None and model.SUBJECT == "request_id":
+                # A query without an id gets its event's.
+                continue
+            with pytest.raises(InvalidData, match=f"e-1 was not sent: {model.SUBJECT} must have 1 to 64"):
+                publisher.publish(model.TYPE, data, event_id="e-1")
+        assert channel.queue_declare("orders", passive=True).method.message_count == 0
 
 
 def test_outage_is_logged_and_an_interrupted_batch_continues(queue, cable, caplog):
