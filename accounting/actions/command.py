@@ -153,10 +153,15 @@ class BaseCommand(BaseModel):
         """
         raise NotImplementedError
 
-    def rehearse(self, session: CommandSession, *, within: Connection, rule: Rule | None) -> None:
-        """Raise what `run` would, as far as a transaction can show that. The caller rolls it back."""
+    def rehearse(self, session: CommandSession, *, within: Connection, rule: Rule | None) -> str | None:
+        """
+        Raise what `run` would, or return its warning, as far as a transaction can show that.
+
+        The caller rolls it back.
+        """
         with session.transaction(within) as context:
             self._check_approval(context, rule)
+        return None
 
     def _check_approval(self, context: Context, rule: Rule | None) -> None:
         if rule is None or context.approver is not None or self.only_restricts(context):
@@ -235,12 +240,11 @@ class Command(BaseCommand):
                 raise _DryRun
         return result
 
-    def rehearse(self, session: CommandSession, *, within: Connection, rule: Rule | None) -> None:
+    def rehearse(self, session: CommandSession, *, within: Connection, rule: Rule | None) -> str | None:
         # What `prepare` does cannot be rolled back, and `execute` depends on it.
         if type(self).prepare is BaseCommand.prepare:
-            self.run(session, within=within, rule=rule)
-        else:
-            super().rehearse(session, within=within, rule=rule)
+            return self.run(session, within=within, rule=rule).warning
+        return super().rehearse(session, within=within, rule=rule)
 
 
 class PagedCommand(BaseCommand):

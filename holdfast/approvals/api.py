@@ -129,6 +129,12 @@ class Operator:
         with self._connect() as connection:
             return is_production(connection)
 
+    @property
+    def is_team_of_one(self) -> bool:
+        """Whether this operator's requests are executed without an approver."""
+        with self._connect() as connection:
+            return store.is_team_of_one(connection)
+
     def resources(self, command: BaseCommand) -> Resource:
         """Return the resources that this process needs to submit the command."""
         if command.policy.is_queued:

@@ -9,7 +9,7 @@ from typing import Annotated, Final, Self
 
 from sqlalchemy import Connection
 
-from accounting.actions.command import BaseCommand, Rule
+from accounting.actions.command import WARNING, BaseCommand, Facts, Rule
 from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.fields import File, InputFile, Option, ValidationContext
@@ -47,7 +47,11 @@ def lacks_role(policy: Policy, actor: Actor) -> CommandFailed:
 
 
 class CheckRequest(Disclosure):
-    """Say whether a request would be executed, proposed or refused now. It changes and logs nothing."""
+    """
+    Say whether a request would be executed, proposed or refused now. It changes and logs nothing.
+
+    A team of one gets no proposal, so its answer also has the `warning` that an approver would be shown.
+    """
 
     policy = Policy(store.CHECK, Approval.ONE, area=Area.SENDERS)
     has_subcommand = False
@@ -63,11 +67,11 @@ class CheckRequest(Disclosure):
 
     def disclose(self, context: Context) -> Mapping[str, object]:
         try:
-            return {"outcome": self._find_outcome(context)}
+            return self._rehearse(context)
         except CommandFailed as refusal:
             return {"outcome": Outcome.REFUSED, "refusal": str(refusal)}
 
-    def _find_outcome(self, context: Context) -> Outcome:
+    def _rehearse(self, context: Context) -> Mapping[str, object]:
         request = json.loads(self.request.text)
         kind = find_command(request["command"])
         checked = context.session.request
@@ -84,10 +88,20 @@ class CheckRequest(Disclosure):
             with rolled_back(connection):
                 command.rehearse(session, within=connection, rule=rule)
         except ApprovalRequired:
+            approved = replace(session, approver=PENDING_APPROVER)
             with rolled_back(connection):
-                command.rehearse(replace(session, approver=PENDING_APPROVER), within=connection, rule=None)
-            return _outcome_with_approval(connection)
-        return Outcome.EXECUTED
+                warning = command.rehearse(approved, within=connection, rule=None)
+            outcome = _outcome_with_approval(connection)
+            return {"outcome": outcome, "warning": warning if outcome is Outcome.EXECUTED else None}
+        return {"outcome": Outcome.EXECUTED}
+
+
+def with_warning(facts: Facts, warning: str | None) -> Facts:
+    """Put a check's warning before a command's facts, and drop the warnings that it repeats."""
+    if warning is None:
+        return facts
+    others = [(label, text) for label, text in facts if label != WARNING or text not in warning]
+    return [(WARNING, warning), *others]
 
 
 def can_check(kind: type[BaseCommand]) -> bool:

@@ -9,6 +9,7 @@ from accounting.amounts import Amount, money
 from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator
 from holdfast.approvals.catalogue import find_command
+from holdfast.approvals.checking import CheckRequest, can_check, with_warning
 from infra.documents import printable
 from schemas.currencies import CURRENCY_DIGITS
 
@@ -39,8 +40,12 @@ def confirm_bare_amounts(me: Operator, command: BaseCommand) -> None:
 
 def confirm_warnings(me: Operator, command: BaseCommand) -> None:
     """Show the warnings of a command that `confirms_warnings`; raise `CommandFailed` unless confirmed."""
-    if command.confirms_warnings and _is_terminal():
-        _confirm(me.facts(command))
+    if not (command.confirms_warnings and _is_terminal()):
+        return
+    warning = None
+    if me.is_team_of_one and can_check(type(command)) and not command.files:
+        warning = me.disclose(CheckRequest.of(command)).get("warning")
+    _confirm(with_warning(me.facts(command), warning))
 
 
 def confirm_proposal(me: Operator, number: int) -> None:

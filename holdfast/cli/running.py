@@ -119,7 +119,8 @@ def submitting(command: BaseCommand) -> Iterator[Operator]:
     with ExitStack() as stack:
         try:
             me = stack.enter_context(connected(opens_old_database=command.policy.opens_old_database))
-            me.has_encryption_key = is_set("encryption_key")
+            # The settings get the key only for a command with files.
+            me.has_encryption_key = bool(command.files) and is_set("encryption_key")
             resources = me.resources(command)
         except CommandFailed, SettingsError:
             # Report all missing settings at once, and before an outage.

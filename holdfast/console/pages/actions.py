@@ -16,7 +16,7 @@ from accounting.actions.fields import FileLimit
 from accounting.actions.form import Values
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
-from holdfast.approvals.checking import CheckRequest, Outcome, can_check, predict_outcome
+from holdfast.approvals.checking import CheckRequest, Outcome, can_check, predict_outcome, with_warning
 from holdfast.approvals.records import review_of
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, show_spaces, url
@@ -66,6 +66,14 @@ class _Filled:
 
 
 @dataclass(frozen=True, slots=True)
+class _Consequence:
+    """What confirming a command leads to, and the warning that no approver will see."""
+
+    text: str
+    warning: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class _Unconfirmed:
     """A reviewed command; `shown` is its parsed values, and `facts` the state that the operator saw."""
 
@@ -73,7 +81,7 @@ class _Unconfirmed:
     command: BaseCommand
     shown: Pairs
     facts: Pairs
-    consequence: str
+    consequence: _Consequence
 
 
 def _read_form(visit: Visit) -> _Filled:
@@ -163,21 +171,21 @@ def review(visit: Visit) -> Response:
     )
 
 
-def _find_consequence(visit: Visit, command: BaseCommand) -> str:
+def _find_consequence(visit: Visit, command: BaseCommand) -> _Consequence:
     """Say what confirming a command leads to; raise `CommandFailed` if it would be refused."""
     if _may_approve(command):
-        return _EITHER_CALL
+        return _Consequence(_EITHER_CALL)
     if command.files or not can_check(type(command)):
         with visit.reading() as connection:
             outcome = predict_outcome(connection, command.policy)
-        return _PROPOSAL if outcome is Outcome.PROPOSED else _NOW
+        return _Consequence(_PROPOSAL if outcome is Outcome.PROPOSED else _NOW)
     try:
         checked = visit.act().disclose(CheckRequest.of(command), seconds=CHECK_SECONDS)
     except CommandFailed:
-        return _UNCHECKED
+        return _Consequence(_UNCHECKED)
     if checked["outcome"] == Outcome.REFUSED:
         raise CommandFailed(checked["refusal"])
-    return _PROPOSAL if checked["outcome"] == Outcome.PROPOSED else _NOW
+    return _Consequence(_PROPOSAL if checked["outcome"] == Outcome.PROPOSED else _NOW, checked.get("warning"))
 
 
 def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
@@ -200,8 +208,8 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
         token=token,
         about=filled.values,
         facts=[*_implied(filled), *reviewed.shown],
-        now=reviewed.facts or filled.facts,
-        approval=reviewed.consequence,
+        now=with_warning(reviewed.facts or filled.facts, reviewed.consequence.warning),
+        approval=reviewed.consequence.text,
         needs_password=_may_approve(command),
         change=filled.link(draft=token),
         back=filled.link(),

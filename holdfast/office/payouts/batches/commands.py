@@ -66,9 +66,7 @@ class ApproveWithdrawalBatch(Command):
     of an account, and ends no account's review. Each withdrawal counts towards the shop's limit on the day of
     its request. For later withdrawals, propose another batch once this one is decided.
 
-    A script is not asked about the warnings, so it must read them from the proposal. A team of one gets no
-    proposal, and sees them only after the approval: first read the list of withdrawals, which shows the
-    password resets.
+    A script is not asked about the warnings, so it must read them from the proposal.
     """
 
     policy = Policy(

@@ -1,20 +1,23 @@
 """Every list, page and approval shows all of a withdrawal's fraud warnings, whatever a thief does."""
 
 import re
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from itertools import count
 from pathlib import Path
 
 import pytest
+from sqlalchemy import text
 
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import Terminal
-from tests.integration.holdfast.console.office import download
+from tests.integration.holdfast.console.office import download, text_of
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     NEW_PASSWORD,
     set_limits,
 )
+from tests.workflow_support.cached_plans import begin_without_triggers
 from tests.workflow_support.events import PASSWORD, order_data, order_paid, refund_requested
 from workers.payout.withdrawals.reviews import decisions
 
@@ -161,6 +164,41 @@ def test_terminal_batch_approval_warns_of_resets_and_shared_accounts(shop):
     assert shop.cleared() == set()
 
 
+@contextmanager
+def ada_alone(staff):
+    def set_alone(*, is_alone):
+        with begin_without_triggers(staff.harness.engine) as connection:
+            connection.execute(text("UPDATE deployment SET one_operator = :alone"), {"alone": is_alone})
+            connection.execute(
+                text("UPDATE operators SET removed_at = CASE WHEN :alone THEN now() END WHERE name <> :ada"),
+                {"alone": is_alone, "ada": staff.ada.name},
+            )
+
+    set_alone(is_alone=True)
+    try:
+        yield
+    finally:
+        set_alone(is_alone=False)
+
+
+def test_team_of_one_sees_a_batchs_warnings_before_it_is_approved(shop, staff):
+    for seller in ("bob", "cy"):
+        shop.enrol(seller, THIEFS)
+        shop.withdraw(seller)
+    withdraw_to_a_paid_account_after_a_reset(shop, "ann")
+    batch = ("withdrawal", "approve-batch", shop.shop, "--currency", "CNY", *WHY)
+    with ada_alone(staff):
+        declined = shop.run("ada", *batch, stream=Terminal, stdin="n\n")
+        form = f"/actions/withdrawal-approve-batch?shop={shop.shop}"
+        review = text_of(staff.browser(staff.ada).submit(form, currency="CNY", why="ticket 1"))
+    assert shop.cleared() == set()
+    assert declined.exit_code == 1
+    assert "It takes effect now" in review
+    for shown in (declined.err, review):
+        assert "operators recently reset the password of" in shown
+        assert "another seller has the account number of" in shown
+
+
 def test_json_option_skips_the_confirmation_prompt_on_a_terminal(shop):
     a_thief_uses_a_reset(shop)
     proposed = shop.approve("ada", "ann", "--json", stream=Terminal)
@@ -219,7 +257,7 @@ def test_batch_warns_of_every_reset_even_after_a_refused_approval(shop, staff, m
     shown = [ben.read(f"/proposal?id={number}"), shop.run("ben", "proposal", "show", number).out]
     rows = download(ben, f"/proposal/list.csv?id={number}")
     shown.append(shop.run("ben", "proposal", "approve", number).out)
-    assert [[warning in text for warning in warnings] for text in shown] == [[True, True]] * 3
+    assert [[warning in page for warning in warnings] for page in shown] == [[True, True]] * 3
     assert [row["warnings"].partition(" ")[0] for row in rows] == ["password_reset"] * 2
     assert shop.cleared() == {"ann", "bob"}
 
