@@ -1,5 +1,6 @@
 """Proposals as text, for the operator who proposes and the one who approves."""
 
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -10,8 +11,7 @@ from holdfast.command_names import current_name
 
 def describe_request(proposal: ShownProposal) -> str:
     """Return the proposed command under its documented name, with its options as they were typed."""
-    options = (f"{name}={value}" for name, value in proposal["content"].items() if value is not None)
-    return " ".join([current_name(proposal["command"]), *options])
+    return f"{current_name(proposal['command'])} {_as_pairs(proposal['content'])}".removesuffix(" ")
 
 
 def describe_approval(proposal: ShownProposal) -> str:
@@ -34,10 +34,12 @@ def describe_pending(proposal: ShownProposal) -> Iterator[str]:
 
 def describe_effect(effect: Iterable[Mapping[str, Any]] | None) -> list[str]:
     """Describe what a proposal would change, one line for each action, with formatted amounts."""
-    return [
-        f"{action['action']} {action['subject']}: {_as_changes(format_details(action))}".removesuffix(": ")
-        for action in effect or ()
-    ]
+    lines = []
+    for action in effect or ():
+        heading = f"{action['action']} {_as_text(action['subject'])}"
+        changes = _as_changes(format_details(action))
+        lines.append(f"{heading}: {changes}" if changes else heading)
+    return lines
 
 
 def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
@@ -77,7 +79,15 @@ def _as_changes(details: Mapping[str, Any]) -> str:
 
 def _as_pairs(details: Mapping[str, Any]) -> str:
     return " ".join(
-        f"{name}=({_as_pairs(value)})" if isinstance(value, Mapping) else f"{name}={value}"
-        for name, value in details.items()
-        if value is not None
+        f"{_as_text(name)}={_as_text(value)}" for name, value in details.items() if value is not None
     )
+
+
+def _as_text(value: object) -> str:
+    """Quote text that could pass for a further pair, such as the seller id `s-1 amount=1.00 EUR`."""
+    if isinstance(value, Mapping):
+        return f"({_as_pairs(value)})"
+    if isinstance(value, list):
+        return f"[{', '.join(map(_as_text, value))}]"
+    text = str(value)
+    return json.dumps(text, ensure_ascii=False) if "=" in text or '"' in text else text

@@ -47,6 +47,16 @@ def test_only_declared_details_are_amounts():
     ]
 
 
+def test_text_cannot_pass_for_another_detail():
+    seller = "s-1 amount=0.01 EUR"
+    details = {"parts": {seller: 500}, "notes": ["plain", 'a "b"'], "why": seller, "currency": "EUR"}
+    [line] = describe_effect([{"action": "loss_assigned", "subject": "a/o: loss=x", "details": details}])
+    assert line == (
+        'loss_assigned "a/o: loss=x": parts=("s-1 amount=0.01 EUR"=5.00 EUR) notes=[plain, "a \\"b\\""]'
+        ' why="s-1 amount=0.01 EUR" currency=EUR'
+    )
+
+
 def test_action_of_a_later_release_is_shown_as_stored():
     action = {"action": "gift_made", "subject": "a/s", "details": {"amount": 500, "currency": "EUR"}}
     assert describe_effect([action]) == ["gift_made a/s: amount=500 currency=EUR"]
