@@ -24,6 +24,7 @@ from holdfast.office.books.commands import SignEvidence
 from holdfast.office.books.day_close import check_safeguarding, describe_safeguarding_problems
 from holdfast.office.books.reconcile_cli import RecordsOption, print_records
 from infra.files import BadText
+from infra.postgres.deployment import is_production
 from infra.postgres.sweep_marks import note_evidence_written
 
 BusinessDayOption = Annotated[
@@ -98,13 +99,28 @@ def safeguarding(
 def _check(day: date | None, *, as_json: bool) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         found = check_safeguarding(connection, day)
+        is_trial = not is_production(connection)
     if as_json:
         shown = [safeguarded.as_json() for safeguarded in found]
         print_json(shown[0] if len(shown) == 1 else shown)
     else:
         _print_text(found)
+        if any(safeguarded.requirement.unnamed_minor for safeguarded in found):
+            _print_remedy(is_trial=is_trial)
     if not all(safeguarded.ok for safeguarded in found):
         raise typer.Exit(FAILED)
+
+
+def _print_remedy(*, is_trial: bool) -> None:
+    print_line(
+        "For cash without an account, register the account with `holdfast bank account add`, and then run"
+        " `holdfast bank account assign`."
+    )
+    if is_trial:
+        print_line(
+            "With the simulated bank this is expected, because it starts without an account."
+            " `holdfast demo --bank-files` shows the check with an account and its statements."
+        )
 
 
 def _sign_evidence(day: date | None) -> Evidence:

@@ -179,7 +179,10 @@ def test_cash_not_assigned_to_a_bank_account_fails_safeguarding(cli: Holdfast, h
     assert found["requirement"] == 500
     assert found["difference"] == 0
     assert found["ok"] is False
-    assert "not assigned to an account" in cli("safeguarding").out
+    printed = cli("safeguarding").out
+    assert "not assigned to an account" in printed
+    assert "`holdfast bank account assign`" in printed
+    assert "With the simulated bank this is expected" in printed
     assign = ("bank", "account", "assign", "sim", account, "--amount", "500", "--id", "opening")
     assert cli(*assign, *BY_TWO).exit_code == 0
     assert safeguarded(cli, "GBP")["ok"]
