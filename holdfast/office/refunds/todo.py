@@ -3,6 +3,7 @@
 from typing import Final
 
 from accounting.facts import (
+    is_funded_sql,
     is_unsent_refund_sql,
     left_of_refund_sql,
     owes_money_sql,
@@ -29,6 +30,10 @@ _DISPUTE_REVERSAL: Final = """
     ORDER BY l.changed_at DESC LIMIT 1
 """
 _REFUND: Final = "jsonb_build_object('shop', t.shop_id, t.origin, t.refund_id)"
+# For a failed refund `t`, which was sent only once its order was funded.
+_IS_CHARGED_BACK: Final = (
+    f"(SELECT NOT ({is_funded_sql('p')}) FROM payments AS p WHERE p.payment_id = t.payment_id)"
+)
 _IS_OVERDUE_DISPUTE: Final = "opened_at < statement_timestamp() - make_interval(secs => :dispute_seconds)"
 
 
@@ -53,6 +58,10 @@ FAILED_REFUNDS: Final = TodoKind(
     title="Complete failed refunds",
     problem="The buyer has not been repaid, or your payment to them is unmatched.",
     remedy="Send them again, or record that you paid the buyer another way, and match that payment's debit.",
+    variant_remedies={
+        "charged_back": "Pay nothing for an order that was charged back, because its buyer has the money."
+        " Unless they will pay again, run `holdfast order cancel`, even if the order is already cancelled."
+    },
     queries=[
         cases_sql(
             f"refunds AS t WHERE state = 'failed' AND {owes_money_sql('t')}",
@@ -60,7 +69,9 @@ FAILED_REFUNDS: Final = TodoKind(
             "refund_key",
             what="'order'",
             id="order_id",
-            detail="'refund ' || refund_id || coalesce(': ' || reason, '')",
+            detail=f"""CASE WHEN {_IS_CHARGED_BACK} THEN 'charged back, so do not pay ' ELSE '' END
+                || 'refund ' || refund_id || coalesce(': ' || reason, '')""",
+            variant=f"CASE WHEN {_IS_CHARGED_BACK} THEN 'charged_back' END",
             target=_REFUND,
             **SHOP_AND_AMOUNT | {"amount": left_of_refund_sql("t")},
         ),
@@ -91,6 +102,7 @@ FAILED_REFUNDS: Final = TodoKind(
     buttons={
         None: {RetryRefund: "Retry", SettleRefund: "Settle by hand"},
         "paid": {MatchRefund: "Match its debit"},
+        "charged_back": {},
     },
     explain_detail=explain_last_code,
 )

@@ -8,8 +8,10 @@ from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from holdfast.office.orders.commands import CancelOrder
 from holdfast.office.refunds.commands import RetryRefund
+from holdfast.office.refunds.todo import FAILED_REFUNDS
 from holdfast.office.shops.remaining_store import find_remaining
 from holdfast.office.suspense.commands import ReturnCredit, UndoMatch
+from holdfast.office.todo_list import Overdue, find_cases
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,
@@ -151,6 +153,24 @@ def test_cancellation_is_refused_during_pending_refund_and_repeatable_if_refund_
     assert outcome(harness, shop, order)[2:] == (2_000, 0)
     operators_cancel(harness, shop, order)
     assert outcome(harness, shop, order) == ("cancelled", None, 0, 0)
+
+
+def test_todo_list_says_not_to_pay_the_failed_refund_of_a_recalled_order(harness, shop):
+    def listed():
+        overdue = Overdue(unknown_seconds=3_600, dispute_seconds=3_600)
+        with harness.engine.connect() as connection:
+            cases = find_cases(connection, FAILED_REFUNDS, overdue, None).items
+        return [(case.variant, "do not pay" in case.detail) for case in cases if case.shop == shop]
+
+    refunds(harness, shop, order := held_order(harness, shop))
+    harness.fire_timers("check_refund")
+    harness.bank.sends_back(harness.bank.submitted[0].end_to_end_id)
+    harness.collect_returns()
+    assert listed() == [(None, False)]
+    charged_back(harness, order)
+    assert listed() == [("charged_back", True)]
+    operators_cancel(harness, shop, order)
+    assert listed() == []
 
 
 def test_only_operators_can_cancel_a_partly_released_order(harness, shop):
