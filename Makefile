@@ -154,7 +154,7 @@ test-guides: ## run the examples in PHP, Java and Go against a whole system; ins
 	@$(set_up) guides
 	$(bin)/pytest --suite guides
 
-test-upgrade: ## manual: upgrade 0.13.0 with unfinished work and roll it back; stop and upgrade 0.4.0 and 0.12.0
+test-upgrade: ## manual: upgrade 0.13.0 with unfinished work and roll it back; stop and upgrade 0.4.0 and 0.12.0 (needs python3.14)
 	@$(set_up) dev
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 
