@@ -57,7 +57,8 @@ def supervise(tmp_path: Path) -> Iterator[Callable[[Plan], Running]]:
     def start(plan: Plan) -> Running:
         plan.save(folders.plan)
         command = [sys.executable, "-m", "holdfast.sandbox.background", folders.run, folders.log]
-        process = subprocess.Popen(command, stdout=folders.supervisor_log.open("ab"))
+        with folders.supervisor_log.open("ab") as log:
+            process = subprocess.Popen(command, stdout=log)
         started.append(process)
         return Running(folders, process)
 
