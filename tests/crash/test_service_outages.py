@@ -14,12 +14,11 @@ import pytest
 from holdfast.sandbox.postgres import PrivatePostgres
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from holdfast.sandbox.services import services_in, start_services
-from infra.postgres.migrate import migrate
 from infra.rabbitmq import topology
 from infra.settings import Settings
 from tests.crash.bank_at_edge import ExternalBank
 from tests.crash.crash_places import FaultySite
-from tests.crash.crash_sites import open_site
+from tests.crash.crash_sites import open_site, prepare_database
 from tests.workflow_support import broker_nodes
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
@@ -48,7 +47,7 @@ def faulty_site(servers: tuple[PrivatePostgres, PrivateRabbitMQ], tmp_path: Path
     database, broker = servers
     name = fresh("holdfast").replace("-", "_")
     database.create_database(name)
-    migrate(database.url(name))
+    prepare_database(database.url(name))
     broker_nodes.add_vhost(broker, name)
     # Nothing is paid out here, and the bank is unavailable.
     bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
