@@ -123,6 +123,6 @@ def test_broker_connection_limit_is_reported_and_waited_out(test_servers, vhost_
         with pytest.raises(Unavailable, match="no more connections"):
             hasty.publish("order.paid", ORDER)
         with ThreadPoolExecutor() as threads:
-            waiting = threads.submit(patient.publish, "order.paid", {}, event_id="e-1")
+            waiting = threads.submit(patient.publish, "order.paid", ORDER, event_id="e-1")
             first.close()
             assert waiting.result() == "e-1"
